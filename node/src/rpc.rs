@@ -98,14 +98,19 @@ impl NodeService {
         })
     }
 
-    /// Refuses a joining node whose key is not the cluster's. A node before feature level 11 names none.
+    /// Refuses a joining node that lacks a key of the cluster. A node before feature level 11 names none.
     #[allow(clippy::result_large_err)]
     fn check_key(&self, key_id: Option<&str>) -> Result<(), Status> {
         let keys = self.node.storage().keys();
-        if keys.differs_from_cluster(&self.node.cluster().meta().get()) {
+        let meta = self.node.cluster().meta().get();
+        if keys.differs_from_cluster(&meta) {
             return Err(Status::unavailable("this member does not have the cluster's key; join through another"));
         }
-        let difference = key_id.and_then(|key_id| bootstrap::key_difference(key_id, "the cluster", &keys.id()));
+        let Some(offered) = key_id else { return Ok(()) };
+        let mut required = meta.required_keys();
+        required.insert(keys.cluster_key_id(&meta));
+        let missing = required.iter().find(|id| !offered.split(',').any(|offered| offered == *id));
+        let difference = missing.and_then(|missing| bootstrap::key_difference(offered, "the cluster", missing));
         difference.map_or(Ok(()), |reason| Err(Status::failed_precondition(reason)))
     }
 
@@ -133,7 +138,11 @@ impl NodeRpc for NodeService {
     type StreamMetaStream = BoxStream<'static, Result<MetaPiece, Status>>;
 
     async fn probe(&self, _: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
-        Ok(Response::new(probe_reply(self.node.cluster().config(), &self.node.cluster().identity(), self.node.storage().keys().id())))
+        Ok(Response::new(probe_reply(
+            self.node.cluster().config(),
+            &self.node.cluster().identity(),
+            self.node.storage().keys().ids().join(","),
+        )))
     }
 
     async fn settings(&self, request: Request<SettingsRequest>) -> Result<Response<SettingsReply>, Status> {

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `monitor` | What this node checks periodically and reports to the others |
 //! | `agreement` | Comparing this node's key file and settings with the cluster's |
+//! | `key_files` | The keys of the key file, and what needs them |
 //! | `layout` | The zones whose failure takes a majority |
 //! | `observe` | The inputs of the verdict, including the warnings |
 //! | `assess` | The verdict, as a pure function of these inputs |
@@ -13,6 +14,7 @@
 
 mod agreement;
 mod assess;
+mod key_files;
 mod layout;
 mod monitor;
 mod observe;
@@ -23,6 +25,7 @@ mod tests;
 pub use agreement::compare_with_cluster;
 pub(crate) use agreement::{WRONG_KEY, shown_difference};
 pub(crate) use assess::{assess, is_former};
+pub(crate) use key_files::keys as encryption_keys;
 pub(crate) use monitor::Monitor;
 pub use monitor::{report_certificates, report_import, run};
 pub(crate) use observe::{Observations, current_leader, notes};

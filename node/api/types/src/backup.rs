@@ -152,6 +152,9 @@ pub struct Summary {
     pub is_whole_cluster: bool,
     /// Whether it is encrypted.
     pub is_encrypted: bool,
+    /// The keys of the key file that it needs. Backups of version 0.3.0 and earlier name none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub key_ids: Vec<String>,
     /// Its size.
     pub bytes: u64,
     /// Its samples.

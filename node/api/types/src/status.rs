@@ -34,6 +34,9 @@ pub struct Status {
     pub workspaces: usize,
     /// The nodes that may still store a replaced wrapping of a key.
     pub nodes_with_old_keys: Vec<u64>,
+    /// The keys of the key file, the current one first. Empty without encryption.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub encryption_keys: Vec<EncryptionKey>,
     /// The number of shards, without control groups.
     pub shards: usize,
     /// The replicas that a group should have.
@@ -71,6 +74,38 @@ pub struct Status {
     pub all_others_stop: bool,
     /// Whether the answering node is ready.
     pub ready: Readiness,
+}
+
+/// A key that is or was in the key file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EncryptionKey {
+    /// Its ID, which reveals nothing about it.
+    pub id: String,
+    /// What it is needed for.
+    pub state: KeyState,
+    /// The names of the nodes that do not start without it.
+    pub nodes: Vec<String>,
+    /// The number of this cluster's backups that need it.
+    pub backups: usize,
+}
+
+/// What a key of the key file is needed for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum KeyState {
+    /// It becomes the current key when all nodes have it.
+    Pending,
+    /// It encrypts.
+    Current,
+    /// It must stay in the key file.
+    InUse,
+    /// Only backups need it.
+    BackupsOnly,
+    /// It can be destroyed.
+    Unused,
+    /// A state of a later version.
+    #[serde(other)]
+    Unknown,
 }
 
 /// `true`, or why a node is not ready.

@@ -75,8 +75,13 @@ fn status(data: &Value) -> Result<String, CtlError> {
     let mut fields = data.clone();
     if let Some(fields) = fields.as_object_mut() {
         fields.retain(|name, _| {
-            !["problems", "warnings", "notes", "longestSilenceMs", "settingDifferences", "allOthersStop"].contains(&name.as_str())
+            !["problems", "warnings", "notes", "longestSilenceMs", "settingDifferences", "allOthersStop", "encryptionKeys"]
+                .contains(&name.as_str())
         });
+        if status.encryption_keys.len() > 1 {
+            let describe = |key: &Value| format!("{} ({})", cell(&key["id"]), cell(&key["state"]));
+            fields.insert("encryptionKeys".to_owned(), data["encryptionKeys"].as_array().into_iter().flatten().map(describe).collect());
+        }
     }
     let mut shown = vec![health::summary(&status), String::new(), lines(&fields)];
     shown.extend(health::problem_lines(&status));

@@ -14,6 +14,7 @@ use storage::StorageHandle;
 
 /// Stands for the backups of a cluster whose folder cannot be listed.
 pub const UNLISTED: &str = "-";
+const ADD_KEY: &str = "put that on the first line of the --storage.encryption-key-file of all nodes, and restart them";
 const MANIFESTS_AT_ONCE: usize = 16;
 
 /// A manifest in the store.
@@ -155,11 +156,16 @@ impl Archive {
     pub(crate) async fn open(node: &StorageHandle, store: &Store, id: &str) -> Result<Self> {
         let store = store.within(&cluster_of(store, id).await?);
         let manifest = manifest(&store, id).await?;
+        let own_keys = node.keys().ids();
+        if let Some(missing) = manifest.key_ids.iter().find(|id| !own_keys.contains(id)) {
+            let cause = format!("it needs the key {missing}; {ADD_KEY}");
+            return Err(BackupError::Key { owner: format!("backup {id}"), cause });
+        }
         let unwrap = |wrapped: &String| {
             let key = hex::decode(wrapped).ok().and_then(|wrapped| node.keys().open_secret(&key_purpose(id), &wrapped));
             key.and_then(|key| key.try_into().ok()).map(DataKey::new).ok_or_else(|| BackupError::Key {
                 owner: format!("backup {id}"),
-                cause: "it needs the --storage.encryption-key-file of the cluster that made it".to_owned(),
+                cause: format!("it needs the key of the cluster that made it; {ADD_KEY}"),
             })
         };
         let keys = Keys::new(manifest.wrapped_key.iter().map(unwrap).collect::<Result<_>>()?);

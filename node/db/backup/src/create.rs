@@ -19,6 +19,7 @@ use meta::{MetaCommand, MetaResponse, MetaState};
 use objects::format::envelope::Keys;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use storage::keys::NodeKeys;
 use tokio::time::Instant;
 
 /// How long a backup waits for a Raft group that is unavailable, unless `--backup.timeout` is shorter.
@@ -66,13 +67,15 @@ pub(crate) async fn run(attempt: &Attempt, only: Option<&str>, is_scheduled: boo
         return Err(BackupError::refused(&first.reason));
     }
     let key = node.storage().keys().seal.encrypts().then(storage::keys::random_key);
+    let wrapped_key = key.as_ref().map(|key| node.storage().keys().seal_secret(&key_purpose(&job.id), key.expose()));
     let mut manifest = Manifest {
         id: job.id.clone(),
         cluster: meta.cluster_id.clone().unwrap_or_default(),
         started_ms: job.started_ms,
         finished_ms: job.started_ms,
         is_scheduled,
-        wrapped_key: key.as_ref().map(|key| hex::encode(node.storage().keys().seal_secret(&key_purpose(&job.id), key.expose()))),
+        key_ids: wrapped_key.as_ref().map(|wrapped| key_ids(node.storage().keys(), &meta, &job.id, wrapped)).unwrap_or_default(),
+        wrapped_key: wrapped_key.map(hex::encode),
         left_out,
         ..Manifest::default()
     };
@@ -108,6 +111,17 @@ pub(crate) async fn run(attempt: &Attempt, only: Option<&str>, is_scheduled: boo
     workspaces(&meta, &job).into_iter().for_each(|record| gaps::note(node.cluster(), &mut progress, record));
     attempt.advance(&progress).await?;
     publish(attempt, &store, manifest).await
+}
+
+/// Returns the keys of the key file that the backup `id` needs. During a rotation, there are two.
+fn key_ids(keys: &NodeKeys, meta: &MetaState, id: &str, wrapped_key: &[u8]) -> BTreeSet<String> {
+    // An older node cannot decode them in the catalog.
+    if meta.level < meta::LEVEL_KEY_FILES {
+        return BTreeSet::new();
+    }
+    let mut ids = keys.needed_by(meta);
+    ids.extend(keys.secret_key_id(&key_purpose(id), wrapped_key));
+    ids
 }
 
 /// A failure does not fail the backup, because every removal repeats the search.

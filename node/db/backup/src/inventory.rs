@@ -77,6 +77,7 @@ impl Manifest {
             bytes: self.bytes,
             is_whole_cluster: self.identities.is_some(),
             left_out: self.left_out.len() + self.without_silences.len(),
+            key_ids: self.key_ids.clone(),
             ..known
         }
     }

@@ -44,7 +44,7 @@ pub struct Answer {
     pub address: String,
     /// Its `--cluster.name`. Empty if its version does not report it.
     pub cluster_name: String,
-    /// The ID of its key, which is empty without a key file. `None` if its version does not report it.
+    /// The IDs of its keys, separated by commas, and empty without a key file. `None` if its version does not report it.
     pub key_id: Option<String>,
     /// Its own `--initial-nodes`, sorted.
     pub initial_nodes: Vec<String>,

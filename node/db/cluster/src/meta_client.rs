@@ -99,7 +99,7 @@ fn needs_cluster_key(command: &MetaCommand) -> bool {
             | MetaCommand::Scraper { .. }
             | MetaCommand::Access { .. }
             | MetaCommand::Backup { .. }
-            | MetaCommand::Keys { command: KeyCommand::Replace { .. } }
+            | MetaCommand::Keys { command: KeyCommand::Replace { .. } | KeyCommand::Reseal { .. } }
     )
 }
 

@@ -32,6 +32,8 @@ pub trait ControlReplicas: Debug + Send + Sync {
     fn run_checkpoints(self: Arc<Self>, node: Arc<ClusterHandle>) -> BoxFuture<'static, ()>;
     /// Writes a checkpoint of every replica that has changed, so that the next start has nothing to replay.
     fn checkpoint_all<'a>(&'a self, node: &'a ClusterHandle) -> BoxFuture<'a, ()>;
+    /// Writes the checkpoint of one replica, even if nothing has changed. Returns `false` if it is not open, or the write has failed.
+    fn rewrite_checkpoint<'a>(&'a self, node: &'a ClusterHandle, shard: ShardId) -> BoxFuture<'a, bool>;
     /// Returns the applied index and a hash of the state of the local replica, if `shard` is a control group that has one.
     fn digest<'a>(&'a self, node: &'a ClusterHandle, shard: ShardId) -> BoxFuture<'a, Option<(u64, u64)>>;
 }
@@ -60,6 +62,15 @@ impl<S: State> ControlReplicas for Machines<S> {
         })
     }
 
+    fn rewrite_checkpoint<'a>(&'a self, node: &'a ClusterHandle, shard: ShardId) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let Some(group) = node.groups().group(shard) else { return false };
+            let Some(machine) = self.get(group.replica()) else { return false };
+            machine.mark_changed();
+            checkpoint(node, &group, machine).await
+        })
+    }
+
     fn digest<'a>(&'a self, node: &'a ClusterHandle, shard: ShardId) -> BoxFuture<'a, Option<(u64, u64)>> {
         Box::pin(async move {
             let machine = self.get(node.groups().group(shard)?.replica())?;
@@ -68,14 +79,16 @@ impl<S: State> ControlReplicas for Machines<S> {
     }
 }
 
-async fn checkpoint<S: State>(node: &ClusterHandle, group: &Group, machine: Arc<Machine<S>>) {
+/// Returns whether the stored checkpoint has the applied state.
+async fn checkpoint<S: State>(node: &ClusterHandle, group: &Group, machine: Arc<Machine<S>>) -> bool {
     if machine.is_encrypted() && node.meta().get().level < meta::LEVEL_CLUSTER_KEY {
-        return;
+        return false;
     }
     let shard = group.shard();
-    match task::blocking(move || machine.checkpoint()).await {
+    let written = task::blocking(move || machine.checkpoint()).await;
+    match &written {
         Ok(Ok(Some(point))) => {
-            if let Err(error) = group.checkpointed(point).await {
+            if let Err(error) = group.checkpointed(*point).await {
                 tracing::warn!(target: LOG_TARGET, %shard, %error, "cannot purge the log of a control group");
             }
         }
@@ -83,4 +96,5 @@ async fn checkpoint<S: State>(node: &ClusterHandle, group: &Group, machine: Arc<
         Ok(Err(error)) => tracing::error!(target: LOG_TARGET, %shard, %error, "cannot write the checkpoint of a control group"),
         Err(error) => tracing::error!(target: LOG_TARGET, %shard, %error, "the checkpoint of a control group was aborted"),
     }
+    matches!(written, Ok(Ok(_)))
 }

@@ -119,6 +119,11 @@ impl<S: State> Machine<S> {
         applied.has_removal || applied.log_bytes >= applied.checkpoint_bytes.max(LOG_BYTES_MIN)
     }
 
+    /// Makes the next call of [`Self::checkpoint`] write, even if nothing has changed.
+    pub(super) fn mark_changed(&self) {
+        self.applied.write().log_bytes += 1;
+    }
+
     /// Writes the applied state. Blocks, and the checkpoint is durable on return.
     pub(super) fn checkpoint(&self) -> Result<Option<LogPoint>, StateMachineError> {
         let _writing = self.writing.lock();

@@ -3,8 +3,10 @@
 //! | Module | Responsibility |
 //! |---|---|
 //! | `open` | Opens what a node has stored |
+//! | `key_file` | Rotates the key file |
 //! | `node`, `write`, `read`, `shards` | The interfaces |
 
+mod key_file;
 mod node;
 mod open;
 mod read;
@@ -70,6 +72,7 @@ impl Database {
         tasks.spawn("usage", ledger::run(Arc::clone(&self.limits)));
         tasks.spawn("shard maps", scaler::run(Arc::clone(&self.placement)));
         tasks.spawn("age of keys", placement::keys::change::run(Arc::clone(&self.placement)));
+        tasks.spawn("key file", key_file::run(Arc::clone(&self.placement), Arc::clone(&self.control_replicas)));
         tasks.spawn("key probes", keys::probe::run(Arc::clone(&self.storage)));
         tasks.spawn("keys that are to be gone", placement::keys::shred::run(Arc::clone(&self.placement)));
         tasks.spawn("checkpoint keeper", keeper::run(Arc::clone(&self.storage)));

@@ -7,6 +7,7 @@ mod clock;
 mod clone;
 mod conditional;
 mod control_groups;
+mod key_files;
 mod keys;
 mod loss;
 mod restore;

@@ -4,6 +4,7 @@
 //! must not be found on a disk either: [`Shredding`] tells which stores may still hold some of it.
 
 use super::MetaState;
+use super::key_files::{KeyReport, Resealed};
 use super::state::WorkspaceRecord;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -71,6 +72,18 @@ pub enum KeyCommand {
         store_id: u64,
         /// The revision.
         revision: u64,
+    },
+    /// Reports the keys of a store's key file; from the level [`LEVEL_KEY_FILES`](super::LEVEL_KEY_FILES) on.
+    Report {
+        /// Which store.
+        store_id: u64,
+        /// Its keys.
+        report: KeyReport,
+    },
+    /// Replaces secrets that an earlier key of the key file has sealed; from the same level on.
+    Reseal {
+        /// The secrets.
+        secrets: Vec<Resealed>,
     },
 }
 

@@ -45,6 +45,7 @@ pub mod forwarding;
 pub mod gap;
 pub mod grants;
 pub mod ingest;
+pub mod key_files;
 pub mod keys;
 pub mod observation;
 pub mod otlp;
@@ -270,6 +271,9 @@ pub const LEVEL_STOP_LEASE: u32 = 11;
 
 /// The level from which nodes report a wrong key file, and a workspace that such a node has created can get a key.
 pub const LEVEL_KEY_REPAIR: u32 = 11;
+
+/// The level from which the [key file](key_files) can be rotated, and backups name their keys.
+pub const LEVEL_KEY_FILES: u32 = 11;
 
 /// The level from which the meta group records since when each store has been unreachable.
 pub const LEVEL_SILENT_SINCE: u32 = 8;

@@ -14,6 +14,7 @@ use super::LEVEL_VOTERS;
 use super::backup::BackupState;
 use super::clock::ClockState;
 use super::disk::DiskRecord;
+use super::key_files::KeyFiles;
 use super::keys::Shredding;
 use super::observation::Observation;
 use super::recovery::Restart;
@@ -102,6 +103,9 @@ pub struct MetaState {
     /// Wrapped keys that left this state and may still lie on disks.
     #[serde(default, skip_serializing_if = "Shredding::is_empty")]
     pub shredding: Shredding,
+    /// The keys of the nodes' key files.
+    #[serde(default, skip_serializing_if = "KeyFiles::is_empty")]
+    pub key_files: KeyFiles,
     /// Backup and restore jobs.
     #[serde(default, skip_serializing_if = "BackupState::is_empty")]
     pub backup: BackupState,

@@ -7,6 +7,8 @@
 //! | module | does |
 //! |---|---|
 //! | `file` | `keys.json` |
+//! | `key_file` | reads the key file |
+//! | `rotation` | moves this node to another key of the key file |
 //! | [`wrap`] | opens a workspace's keys and wraps them |
 //! | [`external`], `kms`, `vault` | asks who keeps the keys that workspaces name |
 //! | [`fetch`] | gets such keys for replicas here, for as long as it takes |
@@ -19,10 +21,12 @@ pub(crate) mod early;
 pub mod external;
 pub mod fetch;
 mod file;
+mod key_file;
 mod kms;
 mod ownership;
 pub mod probe;
 pub mod restart;
+mod rotation;
 pub mod secrets;
 mod vault;
 pub mod wrap;
@@ -30,8 +34,9 @@ pub mod wrap;
 use crate::metrics;
 use external::External;
 use file::{Boot, FILE, boot_purpose, malformed, open_provider, read, write};
+use key_file::{KEYS_MAX, KeyFile};
 use meta::state::WorkspaceRecord;
-use model::seal::{DataKey, KEY_BYTES, KeyError, KeyProvider, Seal, StoreKeys, WRAP_NONCE_BYTES};
+use model::seal::{DataKey, KEY_BYTES, KeyError, Seal, StoreKeys, WRAP_NONCE_BYTES};
 use model::{StoreId, WorkspaceId};
 use parking_lot::Mutex;
 use rand::RngExt;
@@ -61,13 +66,29 @@ pub enum KeysError {
         /// Why.
         source: io::Error,
     },
-    /// The key file does not hold a key.
-    #[error("key file {path}: {source}")]
+    /// A line of the key file does not hold a key.
+    #[error("key file {path}: {source}, which line {line} does not have; write one key on each line")]
     KeyFile {
         /// Which file.
         path: PathBuf,
+        /// The number of the line, from 1.
+        line: usize,
         /// Why.
         source: KeyError,
+    },
+    /// The key file has a key twice, so the order of its keys is unclear.
+    #[error("key file {path}: line {line} repeats an earlier key; list each key once, the newest last")]
+    RepeatedKey {
+        /// Which file.
+        path: PathBuf,
+        /// The number of the line, from 1.
+        line: usize,
+    },
+    /// The key file has too many keys.
+    #[error("key file {path} has more than {KEYS_MAX} keys; remove those that no node needs")]
+    TooManyKeys {
+        /// Which file.
+        path: PathBuf,
     },
     /// The directory is encrypted and no key file was named.
     #[error("the data directory is encrypted: name its key file with --storage.encryption-key-file")]
@@ -80,7 +101,7 @@ pub enum KeysError {
     /// The directory belongs to another key.
     #[error(
         "the data directory {} is encrypted with key {expected}, but {} holds key {found}; set --storage.encryption-key-file to the cluster's \
-         key file",
+         key file, and leave an old key in it until the status says that no node needs it",
         data.display(),
         key_file.display()
     )]
@@ -91,7 +112,7 @@ pub enum KeysError {
         key_file: PathBuf,
         /// The key that the directory names.
         expected: String,
-        /// The key in the file.
+        /// The keys in the file.
         found: String,
     },
     /// A wrapped key does not open.
@@ -115,7 +136,9 @@ pub enum KeysError {
 /// The keys of an open data directory.
 #[derive(Debug)]
 pub struct NodeKeys {
-    provider: Option<KeyProvider>,
+    provider: Option<KeyFile>,
+    /// The IDs of the keys that the disk needs beside the active one, as `keys.json` lists them.
+    previous: Mutex<BTreeSet<String>>,
     /// Seals and opens with these keys.
     pub seal: Seal,
     data: PathBuf,
@@ -152,9 +175,10 @@ pub enum Taken {
 }
 
 impl NodeKeys {
-    fn new(provider: Option<KeyProvider>, seal: Seal, data: PathBuf) -> Self {
+    fn new(provider: Option<KeyFile>, seal: Seal, data: PathBuf) -> Self {
         Self {
             provider,
+            previous: Mutex::default(),
             seal,
             data,
             external: External::default(),
@@ -173,12 +197,12 @@ impl NodeKeys {
     }
 
     /// Checks that the key file and the data directory belong together. Touches nothing; call it before anything else does.
-    /// Returns the ID of the key, which is empty without a key file.
+    /// Returns the IDs of the keys, separated by commas. There are none without a key file.
     ///
     /// # Errors
     /// See [`KeysError`].
     pub fn check(data: &Path, key_file: Option<&Path>) -> Result<String, KeysError> {
-        Ok(open_provider(data, key_file)?.map(|(provider, _)| provider.id()).unwrap_or_default())
+        Ok(open_provider(data, key_file)?.map(|(provider, _)| provider.ids().join(",")).unwrap_or_default())
     }
 
     /// Opens the keys of a data directory and mints this boot's, which is durable when this returns.
@@ -204,8 +228,8 @@ impl NodeKeys {
         }
         write(&data, &stored)?;
         let seal = Seal::encrypting(StoreKeys { store, boot, boots });
-        seal.add_workspace(WorkspaceId::new(NO_WORKSPACE), [provider.cluster_key()]);
-        Ok(Self::new(Some(provider), seal, data))
+        rotation::set_cluster_key(&seal, &provider);
+        Ok(Self { previous: Mutex::new(stored.previous_key_ids), ..Self::new(Some(provider), seal, data) })
     }
 
     /// Removes the keys of boots before the oldest in use; `in_use` is what an opened log says, which is then on disk for good.
@@ -231,7 +255,7 @@ impl NodeKeys {
     #[must_use]
     pub fn seal_secret(&self, purpose: &str, secret: &[u8]) -> Vec<u8> {
         match &self.provider {
-            Some(provider) => [&[SEALED], provider.wrap_bytes(purpose, secret, random_nonce()).as_bytes()].concat(),
+            Some(provider) => [&[SEALED], provider.active().wrap_bytes(purpose, secret, random_nonce()).as_bytes()].concat(),
             None => [&[PLAIN], secret].concat(),
         }
     }
@@ -241,7 +265,7 @@ impl NodeKeys {
     pub fn open_secret(&self, purpose: &str, sealed: &[u8]) -> Option<Vec<u8>> {
         match (sealed.split_first()?, &self.provider) {
             ((&PLAIN, secret), _) => Some(secret.to_vec()),
-            ((&SEALED, wrapped), Some(provider)) => Some(provider.unwrap_bytes(purpose, std::str::from_utf8(wrapped).ok()?).ok()?.to_vec()),
+            ((&SEALED, wrapped), Some(provider)) => Some(provider.unwrap_bytes(purpose, std::str::from_utf8(wrapped).ok()?)?.to_vec()),
             _ => None,
         }
     }

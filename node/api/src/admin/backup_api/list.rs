@@ -53,6 +53,7 @@ fn summary(manifest: &Manifest, only_copy_of: Vec<String>) -> Summary {
         is_scheduled: manifest.is_scheduled,
         is_whole_cluster: manifest.identities.is_some(),
         is_encrypted: manifest.wrapped_key.is_some(),
+        key_ids: manifest.key_ids.iter().cloned().collect(),
         bytes: manifest.bytes,
         samples: manifest.samples,
         workspaces: workspaces.collect(),

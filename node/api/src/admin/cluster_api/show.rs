@@ -92,6 +92,7 @@ pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Status {
         longest_silence_ms,
         workspaces: meta.workspaces.len(),
         nodes_with_old_keys: meta.stores.keys().copied().filter(|store| meta.may_hold_old_keys(*store)).collect(),
+        encryption_keys: crate::admin::health::encryption_keys(meta),
         shards: meta.shards.values().filter(|record| !record.is_control_group()).count(),
         replication_target: redundancy_target(meta),
         groups: meta.records().count(),

@@ -15,8 +15,8 @@ const ROUND: Duration = Duration::from_secs(1);
 const GROUPS_MAX: usize = 3;
 
 /// Why a member with another key file, or with none, is not ready.
-pub(crate) const WRONG_KEY: &str = "--storage.encryption-key-file does not match the cluster; stop this node, empty its data directory, and \
-    start it with the setting of the other nodes";
+pub(crate) const WRONG_KEY: &str = "--storage.encryption-key-file does not match the cluster; if it lacks the key that a rotation has added, \
+    add that and restart; otherwise stop this node, empty its data directory, and start it with the setting of the other nodes";
 
 /// Compares once before it returns, and then in the returned future until that is dropped.
 pub fn compare_with_cluster(node: Arc<ApiHandle>) -> BoxFuture<'static, ()> {

@@ -1,6 +1,6 @@
 //! The inputs of the verdict.
 
-use super::{agreement, layout};
+use super::{agreement, key_files, layout};
 use crate::ApiHandle;
 use base::config::Agreement;
 use cluster::agreement::SettingDifference;
@@ -58,6 +58,7 @@ pub(crate) fn notes(node: &ApiHandle, meta: &MetaState, seen: &Observations) -> 
     let mut notes = backup::health::notes(meta, seen.now_ms);
     notes.extend(rules::emergency::missing_webhook_note(node.cluster().config(), meta));
     notes.extend(layout::notes(meta));
+    notes.extend(key_files::notes(meta));
     let advised = seen.differences.iter().filter(|difference| difference.setting.agreement == Agreement::Should);
     notes.extend(advised.map(|difference| agreement::describe(meta, difference)));
     notes

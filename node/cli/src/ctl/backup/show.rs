@@ -5,6 +5,7 @@ use api_types::backup::{BackedUpWorkspace, Backup, Contents, Credential, Job, Su
 use indicatif::HumanBytes;
 use meta::backup::{JobState, LeftOut};
 use meta::gap::GapCause;
+use std::collections::BTreeSet;
 
 /// The restored credentials that the text of a job lists.
 const CREDENTIALS_SHOWN_MAX: usize = 50;
@@ -13,15 +14,27 @@ pub(super) fn list(backups: &[Backup]) -> String {
     if backups.is_empty() {
         return "no backups".to_owned();
     }
+    let key_ids: BTreeSet<&[String]> = backups.iter().filter_map(summary_of).map(|summary| &summary.key_ids[..]).collect();
+    let shows_keys = key_ids.iter().filter(|ids| !ids.is_empty()).count() > 1;
     let row = |backup: &Backup| {
         let cluster = if backup.is_own { "this" } else { &backup.cluster };
-        let details = match &backup.contents {
+        let mut details = match &backup.contents {
             Contents::Readable(summary) => details(backup, summary),
             Contents::Unreadable { error } => ["-", "-", "-", error].map(str::to_owned),
         };
+        if let Some(summary) = summary_of(backup).filter(|summary| shows_keys && !summary.key_ids.is_empty()) {
+            details[3] += &format!(" [needs key {}]", summary.key_ids.join(" and "));
+        }
         [backup.id.clone(), cluster.to_owned()].into_iter().chain(details).collect()
     };
     table(&["ID", "CLUSTER", "SCOPE", "SIZE", "SAMPLES", "WORKSPACES"], backups.iter().map(row))
+}
+
+fn summary_of(backup: &Backup) -> Option<&Summary> {
+    match &backup.contents {
+        Contents::Readable(summary) => Some(summary),
+        Contents::Unreadable { .. } => None,
+    }
 }
 
 fn details(backup: &Backup, summary: &Summary) -> [String; 4] {

@@ -12,7 +12,7 @@ use meta::state::WorkspaceRecord;
 use model::Timestamp;
 use objects::format::day::DayEntry;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The root of a backup. It is written last, and is not encrypted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +33,9 @@ pub struct Manifest {
     pub samples: u64,
     /// The key of its settings and identities, wrapped by the key file, in hexadecimal. `None` if the cluster does not encrypt.
     pub wrapped_key: Option<String>,
+    /// The keys of the key file that it needs. Empty without encryption, and before feature level 11.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub key_ids: BTreeSet<String>,
     /// The object with the identities and the audit log. Only a backup of the whole cluster has one.
     pub identities: Option<String>,
     /// Its workspaces.

@@ -48,6 +48,8 @@ impl MetaState {
                 }
                 MetaResponse::Done
             }
+            KeyCommand::Report { store_id, report } => self.report_keys(store_id, report),
+            KeyCommand::Reseal { secrets } => self.reseal_secrets(&secrets),
         }
     }
 

@@ -48,6 +48,9 @@ pub struct StoredBackup {
     /// Its last verification.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub verification: Option<Verification>,
+    /// The keys of the key file that it needs; from the level [`LEVEL_KEY_FILES`](crate::LEVEL_KEY_FILES) on.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub key_ids: BTreeSet<String>,
 }
 
 /// The result of a verification.

@@ -3,6 +3,7 @@
 use crate::PlacementHandle;
 use cluster::meta_client::{MetaError, newest, propose};
 use futures::future::BoxFuture;
+use meta::key_files::Resealed;
 use meta::keys::{KEYS_MAX, KeyCommand, KeyHistory};
 use meta::state::WorkspaceRecord;
 use meta::{LEVEL_KEY_REPAIR, LEVEL_KEYS, MetaCommand, MetaResponse, MetaState};
@@ -20,6 +21,8 @@ use tokio::time::MissedTickBehavior;
 const ROUND_MAX: Duration = Duration::from_secs(600);
 /// Keys are changed within a tenth of their age.
 const ROUNDS_OF_AGE: u32 = 10;
+/// It keeps a command far below the size of a log entry.
+const SECRETS_PER_COMMAND: usize = 200;
 
 /// Why a workspace's key stays as it is.
 #[derive(Debug, thiserror::Error)]
@@ -107,6 +110,35 @@ pub fn rewrap<'a>(node: &'a StorageHandle, id: &'a str, arn: Option<String>) -> 
         let record = known(node, id).await?;
         let keys = node.keys().open_keys(&record).await?;
         replace(node, &record, &keys, arn, record.key_made_ms()).await
+    })
+}
+
+/// Moves all that `meta` holds under other keys of the key file to this node's active key.
+///
+/// Each such workspace also gets a new data key, because the old key and an old backup reveal the data keys that it has.
+///
+/// # Errors
+/// See [`KeyChangeError`]. What was moved before the error stays moved.
+pub fn rewrap_with_current_key<'a>(node: &'a PlacementHandle, meta: &'a MetaState) -> BoxFuture<'a, Result<(), KeyChangeError>> {
+    Box::pin(async move {
+        let node_keys = node.storage().keys();
+        let active = node_keys.active_id();
+        let outdated: Vec<&WorkspaceRecord> =
+            meta.workspaces.values().filter(|record| node_keys.workspace_key_id(record).is_some_and(|id| id != active)).collect();
+        for record in outdated {
+            let mut keys = node_keys.open_keys(record).await?;
+            let mut made_ms = record.key_made_ms();
+            if keys.len() < KEYS_MAX {
+                keys.push(random_key());
+                made_ms = node.cluster().time().now().map_err(|e| KeyChangeError::Time(e.to_string()))?;
+            }
+            replace(node.storage(), record, &keys, None, made_ms).await?;
+        }
+        let resealed: Vec<Resealed> = node_keys.resealed_secrets(meta).collect();
+        for secrets in resealed.chunks(SECRETS_PER_COMMAND) {
+            propose(node.cluster(), MetaCommand::Keys { command: KeyCommand::Reseal { secrets: secrets.to_vec() } }).await?;
+        }
+        Ok(())
     })
 }
 

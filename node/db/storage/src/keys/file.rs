@@ -1,9 +1,10 @@
 //! `keys.json`: the wrapped keys of boots.
 
 use super::KeysError;
+use super::key_file::KeyFile;
 use model::StoreId;
-use model::seal::KeyProvider;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
@@ -15,7 +16,11 @@ const VERSION: u32 = 1;
 #[serde(deny_unknown_fields)]
 pub(super) struct Stored {
     version: u32,
-    key_id: String,
+    /// The key that wraps the keys of boots.
+    pub(super) key_id: String,
+    /// The other keys that the directory needs during a rotation.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) previous_key_ids: BTreeSet<String>,
     pub(super) boots: Vec<Boot>,
 }
 
@@ -34,26 +39,26 @@ impl Boot {
 }
 
 /// The provider and what the directory has; nothing for a directory without encryption.
-pub(super) fn open_provider(data: &Path, key_file: Option<&Path>) -> Result<Option<(KeyProvider, Stored)>, KeysError> {
+pub(super) fn open_provider(data: &Path, key_file: Option<&Path>) -> Result<Option<(KeyFile, Stored)>, KeysError> {
     let stored = read(data)?;
     let Some(path) = key_file else {
         return if stored.is_some() { Err(KeysError::KeyFileMissing) } else { Ok(None) };
     };
-    let text = base::config::read_text(path).map_err(|source| KeysError::Io { path: path.to_owned(), source })?;
-    let provider = KeyProvider::from_text(&text).map_err(|source| KeysError::KeyFile { path: path.to_owned(), source })?;
+    let provider = KeyFile::read(path)?;
     let stored = match stored {
         Some(stored) => stored,
         None if data.join("raftdb").exists() || data.join("chunkdb").exists() => return Err(KeysError::NotEncrypted),
-        None => Stored { version: VERSION, key_id: provider.id(), boots: Vec::new() },
+        None => Stored { version: VERSION, key_id: provider.active().id(), previous_key_ids: BTreeSet::new(), boots: Vec::new() },
     };
-    if stored.key_id != provider.id() {
+    if let Some(missing) = std::iter::once(&stored.key_id).chain(&stored.previous_key_ids).find(|id| provider.get(id).is_none()) {
         return Err(KeysError::WrongKey {
             data: data.to_owned(),
             key_file: path.to_owned(),
-            expected: stored.key_id,
-            found: provider.id(),
+            expected: missing.clone(),
+            found: provider.ids().join(" and "),
         });
     }
+    provider.activate(&stored.key_id);
     Ok(Some((provider, stored)))
 }
 

@@ -1,18 +1,17 @@
 //! Tells whether this node's key file is that of a workspace, and of the cluster.
 //!
-//! The cluster's key is the one that wraps the data keys of `default` and `system`, which are created at its bootstrap.
+//! Until the meta group has recorded the cluster's key, it is the one that wraps the data keys of `default` and `system`, which are created at its bootstrap.
 
 use super::NodeKeys;
 use meta::MetaState;
 use meta::state::WorkspaceRecord;
 use model::WorkspaceId;
-use model::seal::KeyProvider;
 
 impl NodeKeys {
-    /// Returns the ID of the key in the key file, which is empty without one. It reveals nothing about the key.
+    /// Returns the ID of the last key in the key file, which is empty without one. It reveals nothing about the key.
     #[must_use]
     pub fn id(&self) -> String {
-        self.provider.as_ref().map(KeyProvider::id).unwrap_or_default()
+        self.ids().pop().unwrap_or_default()
     }
 
     /// Whether a node with this key file, or also without one, has created the workspace. `None` if an external key hides that.
@@ -28,6 +27,9 @@ impl NodeKeys {
     /// Whether the key file, or the lack of one, is known not to match the cluster.
     #[must_use]
     pub fn differs_from_cluster(&self, meta: &MetaState) -> bool {
+        if let Some(current) = &meta.key_files.current {
+            return !self.ids().contains(current);
+        }
         let fits = [WorkspaceId::DEFAULT, WorkspaceId::SYSTEM].map(|id| self.fits_workspace(meta.workspaces.get(id)?));
         fits.contains(&Some(false)) && !fits.contains(&Some(true))
     }

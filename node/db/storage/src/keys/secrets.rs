@@ -8,6 +8,7 @@ use auth::directory::Command;
 use auth::directory::SealedSecret;
 use auth::id::Id;
 use auth::session::SessionKeys;
+use meta::MetaState;
 use rand::RngExt;
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
@@ -39,6 +40,21 @@ pub fn sessions(keys: &NodeKeys, sealed: &BTreeMap<u32, SealedSecret>) -> Sessio
 #[must_use]
 pub fn seal_session(keys: &NodeKeys, number: u32, key: &Secret) -> SealedSecret {
     SealedSecret::new(keys.seal_secret(&session_purpose(number), key.expose()))
+}
+
+/// A secret in the meta state.
+pub(super) struct StoredSecret<'a> {
+    /// What its encryption is bound to.
+    pub(super) purpose: String,
+    pub(super) sealed: &'a SealedSecret,
+}
+
+/// Returns the secrets of all access keys, and all keys of session tokens.
+pub(super) fn stored(meta: &MetaState) -> impl Iterator<Item = StoredSecret<'_>> {
+    let of_access_keys = meta.directory.keys.iter().map(|(id, key)| StoredSecret { purpose: purpose(id), sealed: &key.sealed });
+    let restored = meta.backup.restored_sessions.iter().flat_map(|restored| &restored.keys);
+    let session_keys = meta.directory.session_keys.iter().chain(restored);
+    of_access_keys.chain(session_keys.map(|(number, sealed)| StoredSecret { purpose: session_purpose(*number), sealed }))
 }
 
 fn purpose(id: &Id) -> String {

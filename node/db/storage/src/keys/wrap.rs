@@ -81,7 +81,7 @@ pub fn wrap_older(workspace: &str, keys: &[DataKey]) -> Vec<String> {
     older.iter().enumerate().map(|(number, key)| under.wrap(&older_purpose(workspace, number), key, random_nonce())).collect()
 }
 
-fn workspace_purpose(workspace: &str) -> String {
+pub(super) fn workspace_purpose(workspace: &str) -> String {
     format!("workspace {workspace}")
 }
 
