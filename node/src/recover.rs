@@ -346,7 +346,7 @@ pub async fn at_start(node: Arc<ApiHandle>) {
                     return;
                 }
             }
-            Ok(answer) => tracing::error!(?answer, "the meta group rejected the recovery"),
+            Ok(answer) => tracing::error!(%answer, "the meta group rejected the recovery"),
             Err(error) => tracing::debug!(%error, "cannot report the recovery yet"),
         }
         tokio::time::sleep(PAUSE).await;

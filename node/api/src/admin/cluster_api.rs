@@ -121,7 +121,7 @@ fn number(text: &str) -> Result<u64, ApiError> {
     text.parse().map_err(|_| ApiError::new(ErrorType::BadData, format!("{text:?} is not a number")))
 }
 
-fn is_lost_disk(node: &ApiHandle, meta: &MetaState, store: &StoreRecord) -> bool {
+pub(super) fn is_lost_disk(node: &ApiHandle, meta: &MetaState, store: &StoreRecord) -> bool {
     node.cluster().is_silent(store.store_id) && is_former(meta, store)
 }
 

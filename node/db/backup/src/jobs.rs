@@ -208,7 +208,7 @@ async fn execute(node: &Arc<BackupHandle>, job: &Job) -> Result<()> {
         Task::Forget { backup } => forget::run(&attempt, backup.as_deref()).boxed().await?,
         Task::Restore(parameters) => restore::run(&attempt, parameters).boxed().await?,
     }
-    tracing::info!(job = job.id, task = ?job.task, "the backup job is complete");
+    tracing::info!(job = job.id, task = %serde_json::json!(job.task), "the backup job is complete");
     attempt.change(BackupCommand::Finish { error: None }).await
 }
 

@@ -374,7 +374,7 @@ async fn act(node: &Arc<PlacementHandle>, meta: &MetaState) -> Result<(), cluste
         let begun = scaler::begin_replacing(node.limits(), &workspace.id, shards, replace, ScaleReason::Load).await;
         match begun {
             Ok(MetaResponse::Workspace { .. }) => tracing::info!(workspace = workspace.id, shards, "resharding started"),
-            Ok(answer) => tracing::warn!(workspace = workspace.id, shards, ?answer, "resharding refused"),
+            Ok(answer) => tracing::warn!(workspace = workspace.id, shards, %answer, "resharding refused"),
             Err(error) => tracing::warn!(workspace = workspace.id, shards, %error, "resharding postponed"),
         }
         node.restart_load_history(workspace);

@@ -104,12 +104,12 @@ async fn carry_on(node: &PlacementHandle, group: &Group, term: u64, expected: St
     match &taken {
         Ok(Ok(false)) => return false,
         Ok(Ok(true)) if step.is_waiting() => {
-            tracing::trace!(%shard, ?step, "replica change is waiting");
+            tracing::trace!(%shard, step = step.name(), "replica change is waiting");
             return true;
         }
-        Ok(Ok(true)) => tracing::info!(%shard, ?step, reason, "replica change step completed"),
-        Ok(Err(error)) => tracing::warn!(%shard, ?step, %error, "replica change postponed"),
-        Err(_) => tracing::warn!(%shard, ?step, "replica change step timed out"),
+        Ok(Ok(true)) => tracing::info!(%shard, step = step.name(), reason, "replica change step completed"),
+        Ok(Err(error)) => tracing::warn!(%shard, step = step.name(), %error, "replica change postponed"),
+        Err(_) => tracing::warn!(%shard, step = step.name(), "replica change step timed out"),
     }
     metrics::count_change_step(step.name(), outcome);
     matches!(taken, Ok(Ok(_)))

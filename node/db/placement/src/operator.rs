@@ -14,6 +14,7 @@ use meta::state::{Limits, StoreReport};
 use meta::{MetaCommand, MetaResponse, MetaState};
 use model::{ShardId, StoreId, WorkspaceId};
 use rand::RngExt;
+use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -217,7 +218,7 @@ async fn begin_changes(node: &Arc<PlacementHandle>, meta: &MetaState, led_since:
         propose(node.cluster(), MetaCommand::RemoveStore { store_id }).await?;
     }
     for Wanted { shard, conf_ver, add, remove, reason, leader } in planner::plan(meta, &seen) {
-        tracing::info!(shard, ?add, ?remove, ?reason, "replica change started");
+        tracing::info!(shard, add = %json!(add), remove = %json!(remove), reason = %json!(reason), "replica change started");
         let begun = propose(node.cluster(), MetaCommand::BeginChange { shard, conf_ver, add, remove, reason, now_ms }).await?;
         if let MetaResponse::Conflict { reason, .. } | MetaResponse::Full { reason, .. } = begun {
             tracing::warn!(shard, reason, "replica change refused");

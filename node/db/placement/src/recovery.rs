@@ -234,7 +234,7 @@ fn decisions(Observed { meta, surveys, plan }: &Observed, now_ms: i64) -> Vec<Gr
 
 /// Brings the decision into the log of the meta group.
 async fn record(node: &PlacementHandle, Observed { meta, surveys, plan }: &Observed, mut decision: Decision) -> Result<(), RecoveryError> {
-    tracing::warn!(lost = ?decision.lost, ?plan, "recovering from the permanent loss of nodes");
+    tracing::warn!(lost = ?decision.lost, groups = ?plan.keys().collect::<Vec<_>>(), "recovering from the permanent loss of nodes");
     match plan.get(&ShardId::META.0) {
         None => match propose(node.cluster(), MetaCommand::Recover { decision }).await? {
             MetaResponse::Conflict { reason, .. } => Err(RecoveryError::Rejected { reason }),

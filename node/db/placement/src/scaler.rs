@@ -79,6 +79,18 @@ pub enum Step {
     },
 }
 
+impl Step {
+    const fn name(&self) -> &'static str {
+        match self {
+            Self::Open(_) => "open",
+            Self::Fence(_) => "fence",
+            Self::Unfence { .. } => "unfence",
+            Self::Accept { .. } => "accept",
+            Self::Refuse { .. } => "refuse",
+        }
+    }
+}
+
 /// The next step for `shard`, whose log has led to `known`; none if it knows all that the meta group decided.
 #[must_use]
 pub fn next_step(workspace: &WorkspaceRecord, shard: u64, known: &MapState) -> Option<Step> {
@@ -139,17 +151,17 @@ async fn carry_on(node: &Arc<PlacementHandle>, local: Arc<LocalShard>, workspace
         Step::Refuse { rev } => return tell(node, shard, &step, MetaCommand::AbortScale { id, rev: *rev }).await,
     };
     match tokio::time::timeout(STEP_TIME_MAX, local.group.propose(entry, Some(status.term))).await {
-        Ok(Ok(_)) => tracing::info!(%shard, ?step, "shard map"),
-        Ok(Err(error)) => tracing::debug!(%shard, ?step, %error, "shard map update postponed"),
-        Err(_) => tracing::warn!(%shard, ?step, "shard map update timed out"),
+        Ok(Ok(_)) => tracing::info!(%shard, step = step.name(), "shard map"),
+        Ok(Err(error)) => tracing::debug!(%shard, step = step.name(), %error, "shard map update postponed"),
+        Err(_) => tracing::warn!(%shard, step = step.name(), "shard map update timed out"),
     }
 }
 
 async fn tell(node: &Arc<PlacementHandle>, shard: ShardId, step: &Step, command: MetaCommand) {
     match propose(node.cluster(), command).await {
-        Ok(MetaResponse::Workspace { .. }) => tracing::info!(%shard, ?step, "shard map"),
-        Ok(answer) => tracing::warn!(%shard, ?step, ?answer, "the meta group rejected it"),
-        Err(error) => tracing::debug!(%shard, ?step, %error, "shard map update postponed"),
+        Ok(MetaResponse::Workspace { .. }) => tracing::info!(%shard, step = step.name(), "shard map"),
+        Ok(answer) => tracing::warn!(%shard, step = step.name(), %answer, "the meta group rejected it"),
+        Err(error) => tracing::debug!(%shard, step = step.name(), %error, "shard map update postponed"),
     }
 }
 
@@ -161,7 +173,7 @@ pub async fn keep_up(node: &PlacementHandle, meta: &MetaState) -> Result<(), Met
     let Ok(now_ms) = node.cluster().time().now() else { return Ok(()) };
     for workspace in meta.workspaces.values() {
         if let Some(command @ MetaCommand::AbortScale { .. }) = overdue(workspace, now_ms) {
-            tracing::info!(workspace = workspace.id, ?command, "shard map");
+            tracing::info!(workspace = workspace.id, step = "abort", "shard map");
             propose(node.cluster(), command).await?;
         }
     }

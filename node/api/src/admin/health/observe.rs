@@ -2,6 +2,7 @@
 
 use super::{agreement, key_files, layout};
 use crate::ApiHandle;
+use crate::admin::cluster_api::is_lost_disk;
 use base::config::Agreement;
 use cluster::agreement::SettingDifference;
 use cluster::availability::{Cause, Overview};
@@ -40,9 +41,7 @@ fn warnings(node: &ApiHandle, meta: &MetaState) -> Vec<String> {
     let (clock, recovery) =
         (Vec::from_iter(placement::clock::warning(node.cluster())), placement::recovery::warnings(node.placement(), meta));
     [
-        storage::conditions::warnings(node.storage(), meta, &|store| {
-            node.cluster().is_silent(store.store_id) && super::is_former(meta, store)
-        }),
+        storage::conditions::warnings(node.storage(), meta, &|store| is_lost_disk(node, meta, store)),
         clock,
         Vec::from_iter(node.monitor().import_warning.lock().clone()),
         recovery,

@@ -174,7 +174,7 @@ pub fn resume_removal(node: &Arc<StorageHandle>) -> BoxFuture<'_, Result<Resumed
         }
         if was_paused.is_some() {
             owner::propose(node, ColdCommand::Resume { token: owner::new_token(node) }).await?;
-            tracing::warn!(?was_paused, "removal of cold objects resumed");
+            tracing::warn!(was_paused = %serde_json::json!(was_paused), "removal of cold objects resumed");
         }
         Ok(Resumed { was_paused })
     })

@@ -87,7 +87,7 @@ type Reload = Box<dyn FnOnce(ShardStore) -> Result<(), StateMachineError> + Send
 /// What is wrong with a checkpoint that another replica sends.
 #[derive(Debug, thiserror::Error)]
 enum SnapshotError {
-    #[error("the checkpoint is at {found:?} but was announced at {announced}")]
+    #[error("the checkpoint is at {} but was announced at {announced}", found.map_or_else(|| "no position".to_owned(), |point| point.to_string()))]
     OtherPoint { announced: model::LogPoint, found: Option<model::LogPoint> },
     #[error("the checkpoint ended within a block")]
     Incomplete,
