@@ -4,6 +4,7 @@ mod clouds;
 mod cold;
 mod disaster;
 mod faults;
+mod key_files;
 mod pages;
 mod restores;
 mod s3;

@@ -13,6 +13,7 @@ mod hibernate;
 mod impaired;
 #[path = "../../src/interpose.rs"]
 mod interpose;
+mod key_files;
 mod last_node;
 mod members;
 mod outages;

@@ -67,6 +67,7 @@ pub(crate) fn run(placement: Arc<PlacementHandle>, control_replicas: Arc<dyn Con
         if key_count == 0 {
             return;
         }
+        tracing::info!(keys = placement.storage().keys().ids().join(","), "the key file is loaded");
         let mut changes = placement.cluster().meta().watch();
         let mut rotation = Rotation {
             placement,

@@ -229,3 +229,75 @@ fn c11_a_workspace_never_uses_the_key_of_an_earlier_one_with_its_id() {
     assert_eq!(keys.take_workspace(&id, &new), Taken::Here);
     assert!(keys.seal.open(context(SealClass::Workspace(&id)), &value).is_ok());
 }
+
+/// Opens a directory with a key file whose keys repeat these digits.
+fn open_with(folder: &Path, keys: &[&str]) -> Result<NodeKeys, KeysError> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, keys.iter().map(|digits| digits.repeat(32) + "\n").collect::<String>()).unwrap();
+    NodeKeys::open(folder, Some(file.path()), STORE)
+}
+
+#[test]
+fn c11_a_node_starts_exactly_with_the_key_files_that_have_all_keys_it_needs() {
+    let files: [&[&str]; 5] = [&["0a"], &["0b"], &["0a", "0b"], &["0b", "0a"], &["0c", "0b"]];
+    for (steps, needed) in [(0, &["0a"][..]), (1, &["0a", "0b"]), (2, &["0b"])] {
+        let folder = tempfile::tempdir().unwrap();
+        let entry = sealed(&open_with(folder.path(), &["0a"]).unwrap(), SealClass::Store);
+        let keys = open_with(folder.path(), &["0a", "0b"]).unwrap();
+        assert_eq!(keys.active_id(), keys.ids()[0], "a new key encrypts nothing before the cluster has switched");
+        if steps > 0 {
+            assert!(keys.follow(STORE, &keys.id(), &BTreeSet::new()).unwrap());
+            assert!(!keys.follow(STORE, &keys.id(), &BTreeSet::new()).unwrap());
+        }
+        if steps > 1 {
+            keys.release_previous(STORE).unwrap();
+        }
+        for file in files {
+            match open_with(folder.path(), file) {
+                Ok(opened) => {
+                    assert!(needed.iter().all(|key| file.contains(key)), "{steps} {file:?}");
+                    assert_eq!(opened.report().needs, keys.report().needs);
+                    assert_eq!(opened.seal.open(context(SealClass::Store), &entry).unwrap().as_ref(), b"value");
+                }
+                Err(error) => {
+                    assert!(matches!(error, KeysError::WrongKey { .. }) && !needed.iter().all(|key| file.contains(key)), "{error}")
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn c11_the_old_key_opens_nothing_that_is_encrypted_after_the_switch() {
+    let folder = tempfile::tempdir().unwrap();
+    let old = open_with(folder.path(), &["0a"]).unwrap();
+    let keys = open_with(folder.path(), &["0a", "0b"]).unwrap();
+    keys.follow(STORE, &keys.id(), &BTreeSet::new()).unwrap();
+    let owner = WorkspaceId::new(NO_WORKSPACE);
+    let class = SealClass::Workspace(&owner);
+    assert!(old.seal.open(context(class), &sealed(&keys, class)).is_err());
+    assert_eq!(old.open_secret("p", &keys.seal_secret("p", b"secret")), None);
+    assert_eq!(old.fits_workspace(&record("w", keys.new_workspace_key("w").as_deref())), Some(false));
+    assert!(keys.seal.open(context(class), &sealed(&old, class)).is_ok());
+    assert_eq!(keys.secret_key_id("p", &old.seal_secret("p", b"secret")), Some(old.id()));
+}
+
+#[test]
+fn a_key_file_may_have_comments_and_a_mistake_is_named_by_its_line() {
+    let key = |byte: usize| format!("{byte:02x}").repeat(32);
+    let check = |text: String| {
+        let folder = tempfile::tempdir().unwrap();
+        fs::write(folder.path().join("key"), text).unwrap();
+        NodeKeys::check(folder.path(), Some(&folder.path().join("key"))).map_err(|error| error.to_string())
+    };
+    assert_eq!(check(format!("\u{feff}# old\r\n {} \r\n\r\n{}", key(1), key(2))), check(format!("{}\n{}\n", key(1), key(2))));
+    for (text, cause) in [
+        (key(1) + &key(2), "which line 1 does not have"),
+        (format!("{}\n\nshort", key(1)), "which line 3 does not have"),
+        ("# none\n".to_owned(), "64 hexadecimal digits"),
+        ([1, 2, 1].map(key).join("\n"), "line 3 repeats"),
+        ((0..17).map(key).collect::<Vec<_>>().join("\n"), "more than 16 keys"),
+    ] {
+        assert!(check(text).unwrap_err().contains(cause), "{cause}");
+    }
+}

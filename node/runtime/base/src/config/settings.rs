@@ -168,7 +168,7 @@ settings! {
     STORAGE_RETENTION = Should, "storage.retention", "storage.retention", "DURATION", "150d", "Retention period of new workspaces.";
     STORAGE_MEMORY = May, "storage.memory", "storage.memory", "BYTES", "", "Memory budget for heads, caches, memtables and writes in progress. Default: a quarter of the machine's memory or of the cgroup's memory limit, whichever is lower.";
     STORAGE_MIN_FREE = May, "storage.min_free", "storage.min-free", "BYTES", "1GiB", "Free disk space below which the node rejects writes. It still serves queries.";
-    STORAGE_ENCRYPTION_KEY_FILE = Must, "storage.encryption_key_file", "storage.encryption-key-file", "PATH", "", "File with the key for encryption at rest, as 64 hexadecimal digits. Must be the same on all nodes and set before the first start. Default: no encryption.";
+    STORAGE_ENCRYPTION_KEY_FILE = Must, "storage.encryption_key_file", "storage.encryption-key-file", "PATH", "", "File with the key for encryption at rest, as 64 hexadecimal digits, and with a second line during a rotation. Must be the same on all nodes and set before the first start. Default: no encryption.";
     STORAGE_KEY_PROBE_INTERVAL = May, "storage.key_probe_interval", "storage.key-probe-interval", "DURATION", "1m", "Interval at which this node checks that AWS KMS or Vault can still unwrap data keys with each external key. 0 disables the check.";
     STORAGE_KEY_ROTATION = Should, "storage.key_rotation", "storage.key-rotation", "DURATION", "30d", "Age at which a workspace gets a new data key. 0 disables rotation.";
     STORAGE_SCRUB_PERIOD = May, "storage.scrub_period", "storage.scrub-period", "DURATION", "14d", "Period in which all stored data is read once to detect corruption. 0 disables scrubbing.";
