@@ -10,6 +10,7 @@ use crate::network::{HTTP_PORT, RPC_PORT, host_of};
 use crate::plan::Plan;
 use crate::random::Random;
 use crate::stage::Stage;
+use crate::watch::Watch;
 use api::ApiHandle;
 use base::config::{Config, FileArgs, Flags};
 use clap::{Args as _, FromArgMatches as _};
@@ -68,14 +69,17 @@ impl Store {
     ) -> Result<Self, String> {
         let plan = &stage.plan;
         let pace = Random::new(plan.seed, &format!("disk {id}"));
+        let config = config(directory, id, flags)?;
+        // The invariants cannot read an encrypted log.
+        let watch = if config.storage.encryption_key_file.is_some() { Watch::unchecked() } else { stage.watch.clone() };
         Ok(Self {
             clock: SimClock::default(),
-            log: Mutex::new(LogDisk::new(id, stage.watch.clone(), pace, plan.sync_ms_max)),
+            log: Mutex::new(LogDisk::new(id, watch, pace, plan.sync_ms_max)),
             running: Arc::default(),
             fatal: Arc::default(),
             boots: Mutex::default(),
             known_as: Arc::default(),
-            config: config(directory, id, flags)?,
+            config,
             level: Mutex::default(),
             bucket,
         })

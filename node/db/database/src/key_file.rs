@@ -79,8 +79,7 @@ pub(crate) fn run(placement: Arc<PlacementHandle>, control_replicas: Arc<dyn Con
         };
         loop {
             let meta = changes.newest();
-            let advanced = if key_count > 1 { rotation.advance().await } else { Ok(()) };
-            match rotation.report(&meta).await.and(advanced) {
+            match if key_count > 1 { rotation.advance().await } else { rotation.report(&meta).await } {
                 Ok(()) if key_count > 1 => tokio::time::sleep(ROUND).await,
                 Ok(()) if changes.changed().await => {}
                 Ok(()) => return,
@@ -114,6 +113,7 @@ impl Rotation {
         let meta = if self.is_confirmed { self.cluster().meta().get() } else { newest(self.cluster()).await? };
         self.is_confirmed = true;
         let current = self.follow(&meta).await?;
+        self.report(&meta).await?;
         let keys = self.placement.storage().keys();
         if keys.active_id() != current {
             return Ok(());

@@ -38,6 +38,13 @@ impl MetaState {
         self.key_files.current = Some(next);
     }
 
+    /// A restore may have added something that any key wraps. Each store corrects its report when it has examined the state.
+    pub(super) fn assume_all_keys_needed(&mut self) {
+        for report in self.key_files.stores.values_mut() {
+            report.needs.extend(report.keys.iter().cloned());
+        }
+    }
+
     /// Replaces the secrets that are still as they were read.
     pub(super) fn reseal_secrets(&mut self, secrets: &[Resealed]) -> MetaResponse {
         let replacements: BTreeMap<&[u8], &SealedSecret> = secrets.iter().map(|secret| (secret.old.as_bytes(), &secret.new)).collect();

@@ -65,6 +65,7 @@ impl MetaState {
             }
         }
         self.observe_restored(&id, now_ms);
+        self.assume_all_keys_needed();
         job.workspaces.insert(id);
         Ok(())
     }
@@ -98,6 +99,7 @@ impl MetaState {
         self.directory.policies.extend(policies);
         self.directory.keys.extend(keys);
         self.directory.tokens.extend(tokens);
+        self.assume_all_keys_needed();
     }
 }
 
