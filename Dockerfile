@@ -1,6 +1,6 @@
 # Two ways to an image:
 #   docker build -t flotilla:0.3.0 .    compiles in a container; needs BuildKit
-#   make image                          copies the binary that make has built (the stage `prebuilt`)
+#   make image                          copies a binary that make has built (the stage `prebuilt`), if the host's C library allows it
 # Add `--target prometheus` or IMAGE_TARGET=prometheus for the image that takes the place of Prometheus's; both need BuildKit.
 # Both images must be of the same Debian release, because the binary needs the C library that it was linked with, or a newer one.
 ARG BASE_IMAGE=debian:12.12-slim
@@ -63,20 +63,22 @@ RUN flotilla version
 
 FROM ${BINARY_STAGE} AS binary
 
-# The paths, the user and the default flags are those of Prometheus's image. Health checks written for it call wget or nc.
+# The paths, the user and the default flags are those of Prometheus's image. Health checks and reloads that were written for it
+# call promtool and the commands of BusyBox, so each that Debian lacks is added. The nc of Debian's BusyBox has no -z.
 FROM system AS prometheus
-RUN apt-get update && apt-get install -y --no-install-recommends busybox && rm -rf /var/lib/apt/lists/* && \
-    ln -s /bin/busybox /bin/wget && ln -s /bin/busybox /bin/nc
+RUN apt-get update && apt-get install -y --no-install-recommends busybox netcat-openbsd && rm -rf /var/lib/apt/lists/* && \
+    for name in $(busybox --list); do [ -e "/bin/$name" ] || ln -s busybox "/bin/$name"; done
+COPY --chmod=755 deploy/image/ /usr/bin/
 COPY --from=binary /usr/share/doc/flotilla /usr/share/doc/flotilla
 COPY --from=binary /usr/local/bin/flotilla /usr/local/bin/flotilla
 RUN install -d -o 65534 -g 65534 /prometheus /etc/prometheus && chmod g+w /prometheus && \
     echo 'scrape_configs: [{job_name: prometheus, static_configs: [{targets: ["localhost:9090"]}]}]' >/etc/prometheus/prometheus.yml && \
-    printf '#!/bin/sh\nexec flotilla prometheus "$@"\n' >/bin/prometheus && chmod 755 /bin/prometheus
+    mkdir -p /usr/local/libexec && ln -s ../bin/flotilla /usr/local/libexec/prometheus
 USER 65534:65534
 WORKDIR /prometheus
 VOLUME /prometheus
 EXPOSE 9090
-ENTRYPOINT ["flotilla", "prometheus"]
+ENTRYPOINT ["/bin/prometheus"]
 CMD ["--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/prometheus"]
 
 FROM compiled

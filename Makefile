@@ -53,7 +53,7 @@ endif
 
 demo: ## Monitor this machine in the cluster of `make run`, with a dashboard, an alert and a webhook; takes its HTTP_PORT= and DATA=
 	@exec scripts/demo.py --flotilla "$(FLOTILLA)" --url http://127.0.0.1:$(HTTP_PORT) --data "$(DATA)" \
-	  --downloads "$(PEERS)/exporter" $(DEMO_FLAGS)
+	  --downloads "$(PEERS)/demo" $(DEMO_FLAGS)
 
 test: install ## Run the quick tests; TESTS= selects tests by parts of their names, and SERVICE= those of one service
 	@scripts/run_tests.py --names="$(TESTS)" --service="$(SERVICE)" $(TEST_FLAGS)
@@ -103,9 +103,17 @@ dist: ## Write a tarball and a Debian package to ./dist
 	@command -v dpkg-shlibdeps >/dev/null || scripts/packages dpkg-dev
 	scripts/dist "$(RELEASE)/flotilla" dist
 
+# The C library of the Dockerfile's BASE_IMAGE. A binary that is linked with a newer one, or with another kind, does not run there.
+IMAGE_LIBC := glibc 2.36
+HOST_LIBC := $(shell getconf GNU_LIBC_VERSION 2>/dev/null)
+
 image: ## Build the container image; IMAGE= names it, IMAGE_TARGET=prometheus replaces Prometheus's
+ifeq ($(IMAGE_LIBC),$(shell printf '%s\n' "$(IMAGE_LIBC)" "$(or $(HOST_LIBC),other)" | sort --version-sort | tail -n 1))
 	$(BUILD_SHIPPED)
 	scripts/image "$(RELEASE)/flotilla" $(IMAGE)
+else
+	DOCKER_BUILDKIT=1 docker build --target $(or $(IMAGE_TARGET),compiled) --tag $(IMAGE) .
+endif
 
 tsload: install ## Build the load generator
 	cargo build --release --locked --package tsload

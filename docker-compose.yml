@@ -1,10 +1,10 @@
 # Three nodes with scheduled backups, an HA pair of Prometheus agents, node_exporter, Grafana, and alerts that arrive in a local mailbox.
-#   make image && docker compose up -d      (or without make image: compose then builds in a container)
+#   docker compose up --wait      (compiles in a container, unless make image has built the image)
 # Nodes: http://localhost:9480, :9482, :9484. Agent: http://localhost:9090. Grafana: http://localhost:3000. Mail: http://localhost:8025
 # Dashboards: http://localhost:9480/ui/dashboards
 x-node: &node
   image: flotilla:0.3.0
-  build: .
+  pull_policy: never
   command: ["serve"]
   restart: unless-stopped
   stop_grace_period: 60s
@@ -44,7 +44,7 @@ x-agent: &agent
     - --storage.agent.path=/prometheus
   restart: unless-stopped
 
-# Loads a file into a workspace and exits. `docker compose up -d` runs it again.
+# Loads a file into a workspace and exits. `docker compose up` runs it again.
 x-loader: &loader
   image: flotilla:0.3.0
   pull_policy: never
@@ -59,6 +59,8 @@ x-loader: &loader
 services:
   node1:
     <<: *node
+    # Only one service builds the image. Several would write the same tag at the same time, which can fail.
+    build: .
     environment:
       <<: *environment
       FLOTILLA_NODE__NAME: "node1"
@@ -127,6 +129,11 @@ services:
 
   grafana:
     image: grafana/grafana:12.2.0
+    # `docker compose up --wait` counts a container that has exited as a failure, unless a service waits for its completion.
+    depends_on:
+      load-rules: {condition: service_completed_successfully}
+      load-alertmanager: {condition: service_completed_successfully}
+      load-system-alertmanager: {condition: service_completed_successfully}
     environment:
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_AUTH_ANONYMOUS_ORG_ROLE: "Viewer"

@@ -76,7 +76,7 @@ def find_exporter(downloads: Path) -> str:
     if program := shutil.which("node_exporter") or shutil.which("prometheus-node-exporter"):
         return program
     name = "prometheus-node-exporter"
-    if subprocess.run([ROOT / "scripts" / "unpack-debian", downloads, f"{name}:{name}"], check=False).returncode != 0:
+    if subprocess.run([ROOT / "scripts" / "unpack-debian", "--host-release", downloads, f"{name}:{name}"], check=False).returncode != 0:
         raise DemoError("cannot download node_exporter; put it on the PATH")
     return str(downloads / name)
 

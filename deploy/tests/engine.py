@@ -9,24 +9,18 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from harness import ROOT, Process, run, wait_for
-from namespaces import loopback_only
+from harness import ROOT, Process, prepare_tools, run, wait_for
+from namespaces import loopback_only, remove_cgroup
 
-BASE_IMAGE = re.search(r"^ARG BASE_IMAGE=(.*)$", (ROOT / "Dockerfile").read_text(), re.MULTILINE)[1]
-# The exit status of scripts/docker-engine on a machine that it does not support.
-UNSUPPORTED = 3
+_ARGUMENTS = dict(re.findall(r"^ARG (\w+)=(.*)$", (ROOT / "Dockerfile").read_text(), re.MULTILINE))
+BASE_IMAGE, BUILD_IMAGE = _ARGUMENTS["BASE_IMAGE"], _ARGUMENTS["BUILD_IMAGE"]
 
 
 class Engine(contextlib.ExitStack):
     """While the engine is entered, the test is in its network namespace and reaches the published ports. It has `BASE_IMAGE`."""
 
     def __enter__(self):
-        prepared = run(ROOT / "scripts/docker-engine", check=False, timeout=1200)
-        if prepared.returncode == UNSUPPORTED:
-            raise unittest.SkipTest(prepared.stderr.strip())
-        if prepared.returncode != 0:
-            raise AssertionError(prepared.stderr)
-        self.tools = Path(prepared.stdout.strip())
+        self.tools = prepare_tools("docker-engine")
         with contextlib.ExitStack() as setup:
             setup.enter_context(loopback_only())
             self.folder = Path(setup.enter_context(tempfile.TemporaryDirectory(prefix="flotilla-docker-")))
@@ -45,6 +39,8 @@ class Engine(contextlib.ExitStack):
         self.environment = {"PATH": f"{self.tools}/bin:{os.environ['PATH']}", "DOCKER_HOST": host, "DOCKER_CONFIG": str(self.folder)}
         (self.folder / "config.json").write_text(json.dumps({"cliPluginsExtraDirs": [f"{self.tools}/bin"]}))
         settings = {"hosts": [host], "data-root": f"{self.folder}/data", "cgroup-parent": f"/{self.folder.name}", "ip6tables": False}
+        # The image store of Docker Desktop.
+        settings["features"] = {"containerd-snapshotter": True}
         (self.folder / "daemon.json").write_text(json.dumps(settings))
         # The engine and containerd write to /run and /opt, and would use a containerd that they find in /run.
         script = 'mount -t tmpfs tmpfs /run && mount -t tmpfs tmpfs /opt && dockerd --config-file "$0"'
@@ -52,14 +48,9 @@ class Engine(contextlib.ExitStack):
         return Process(command, self.folder / "dockerd.log", env=self.environment)
 
     def _remove_cgroups(self):
-        def is_removed(top):
-            for folder, _, _ in os.walk(top, topdown=False):
-                os.rmdir(folder)
-            return True
-
         for pattern in [self.folder.name, f"*/{self.folder.name}"]:
             for top in Path("/sys/fs/cgroup").glob(pattern):
-                wait_for(f"the processes in {top} to end", lambda top=top: is_removed(top))
+                remove_cgroup(top)
 
     def run(self, *command, **options):
         return run(*command, env=self.environment, **options)

@@ -8,6 +8,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import unittest
 import urllib.error
 import urllib.parse
 import urllib.request
@@ -20,6 +21,8 @@ ROOT = Path(__file__).resolve().parents[2]
 BINARY = os.environ["FLOTILLA_BINARY"]
 # The conda prefix. Terraform's providers are in its folder `plugins`.
 TOOLS = Path(os.environ["FLOTILLA_DEPLOY_TOOLS"])
+# The exit status of a script on a machine that it does not support.
+UNSUPPORTED = 3
 
 
 def wait_for(what, condition, timeout=120):
@@ -43,6 +46,16 @@ def run(*command, check=True, timeout=300, **options):
     if check and done.returncode != 0:
         raise AssertionError(f"{shlex.join(command)} exited with {done.returncode}\n{done.stdout}\n{done.stderr}")
     return done
+
+
+def prepare_tools(script):
+    """Runs a script that installs programs, and returns their folder. Skips the test if the script does not support this machine."""
+    prepared = run(ROOT / "scripts" / script, check=False, timeout=1200)
+    if prepared.returncode == UNSUPPORTED:
+        raise unittest.SkipTest(prepared.stderr.strip())
+    if prepared.returncode != 0:
+        raise AssertionError(prepared.stderr)
+    return Path(prepared.stdout.strip())
 
 
 def request(url, data=None, method=None, headers=None, context=None):

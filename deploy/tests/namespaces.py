@@ -34,6 +34,17 @@ def loopback_only():
                 raise OSError(ctypes.get_errno(), "cannot return to the original network namespace")
 
 
+def remove_cgroup(top):
+    """Removes a cgroup and its descendants, once their processes have ended."""
+
+    def is_removed():
+        for folder, _, _ in os.walk(top, topdown=False):
+            os.rmdir(folder)
+        return True
+
+    wait_for(f"the processes in {top} to end", is_removed)
+
+
 class Network(contextlib.ExitStack):
     """A bridge in a new network namespace. While the network is entered, the test is on it too, at the address `SUBNET.1`."""
 

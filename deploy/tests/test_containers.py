@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 import shutil
 import tempfile
 import time
@@ -80,13 +81,50 @@ class Containers(unittest.TestCase):
     def test_the_image_for_prometheus_scrapes_itself_and_keeps_its_samples_in_a_new_container(self):
         docker = self.engine.docker
         self.engine.run("env", "IMAGE_TARGET=prometheus", ROOT / "scripts/image", BINARY, "replacement", self.licenses)
-        for options in (["replacement"], ["--entrypoint=/bin/prometheus", "replacement", "--config.file=/dev/null", "--storage.tsdb.path=."]):
+        (self.engine.folder / "empty.yml").touch()
+        without_jobs = [f"--volume={self.engine.folder}/empty.yml:/empty.yml", "--entrypoint=/bin/prometheus", "replacement"]
+        for options in (["replacement"], [*without_jobs, "--config.file=/empty.yml", "--storage.tsdb.path=."]):
             container = docker("run", "--detach", "--publish=127.0.0.1:9090:9090", "--volume=history:/prometheus", *options).stdout.strip()
             self.addCleanup(docker, "rm", "--force", container)
             wait_for("readiness", lambda c=container: docker("exec", c, "wget", "-qO-", "localhost:9090/-/ready", check=False).returncode == 0)
             wait_for("a scrape", lambda: query("http://127.0.0.1:9090", "last_over_time(up[1h]) == 1"), 120)
             self.assertEqual(docker("exec", container, "id", "-u").stdout.strip(), "65534")
             docker("stop", "--timeout=60", container)
+
+    def test_the_health_checks_and_reloads_of_prometheus_work_in_its_image(self):
+        docker = self.engine.docker
+        self.engine.run("env", "IMAGE_TARGET=prometheus", ROOT / "scripts/image", BINARY, "replacement", self.licenses)
+        container = docker("run", "--detach", "--publish=127.0.0.1:9090:9090", "replacement").stdout.strip()
+        self.addCleanup(docker, "rm", "--force", "--volumes", container)
+
+        def succeeds(command):
+            return docker("exec", container, *shlex.split(command), check=False).returncode == 0
+
+        def write(path, text):
+            docker("exec", "--interactive", "--user=0", container, "tee", path, input=text)
+
+        wait_for("readiness", lambda: request("http://127.0.0.1:9090/-/ready")[0] == 200)
+        checks = ["nc -z localhost {}", "nc -vz -w 2 127.0.0.1 {}", "wget --no-verbose --tries=1 --spider http://localhost:{}/-/healthy"]
+        checks += ["/bin/promtool check healthy --url=http://localhost:{}", "promtool check ready --url http://localhost:{}/"]
+        checks += ["promtool query instant http://localhost:{} up"]
+        for check in checks:
+            with self.subTest(check):
+                self.assertEqual([succeeds(check.format(port)) for port in [9090, 9091]], [True, False])
+        write("/tmp/config", "scrape_configs: [{job_name: a}]")
+        write("/tmp/rules", "groups: [{name: a, rules: [{record: a, expr: vector(1)}]}]")
+        write("/tmp/test", "{rule_files: [rules], tests: []}")
+        write("/tmp/invalid", "unknown: 1")
+        for command in ["check config", "check rules", "test rules"]:
+            with self.subTest(command):
+                valid = command.removeprefix("check ").split()[0]
+                self.assertEqual([succeeds(f"promtool {command} /tmp/{name}") for name in [valid, "invalid"]], [True, False])
+        commands = ["promtool check healthy", "promtool --version", "promtool check ready --unknown", "promtool tsdb list"]
+        self.assertEqual([succeeds(command) for command in commands], [True, True, False, False])
+        for number, reload in enumerate(["kill -HUP 1", "kill -s SIGHUP 1", "sh -c 'kill -HUP $(pidof prometheus)'"]):
+            with self.subTest(reload):
+                write("/etc/prometheus/prometheus.yml", f"scrape_configs: [{{job_name: job{number}}}]")
+                self.assertTrue(succeeds(reload))
+                wait_for("the new job", lambda job=f"job{number}": job in request("http://127.0.0.1:9090/api/v1/status/config")[1])
 
     def test_the_image_has_the_licences(self):
         def read(name):
