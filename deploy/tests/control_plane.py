@@ -15,9 +15,12 @@ ADDRESS = f"{SUBNET}.1"
 API_NAME = "kubernetes.default.svc.cluster.local"
 ZONES = {"a1": "a", "a2": "a", "b1": "b", "b2": "b", "c1": "c"}
 KUBELET_PORT = 10250
+SERVICE_NETWORK = "10.98.0.0/24"
+# The address of the Service `kubernetes`. Its endpoint is at `ADDRESS`.
+API_SERVICE = "10.98.0.1"
 CONTROLLERS = [
     *["statefulset", "deployment", "replicaset", "job", "garbagecollector", "disruption", "endpointslice"],
-    *["serviceaccount", "root-ca-cert-publisher", "persistentvolume-binder", "pvc-protection"],
+    *["serviceaccount", "serviceaccount-token", "root-ca-cert-publisher", "persistentvolume-binder", "pvc-protection"],
 ]
 
 
@@ -29,6 +32,8 @@ class ApiError(OSError):
 
 class ControlPlane(contextlib.ExitStack):
     """Has the nodes in `ZONES` and some volumes. Pods are scheduled, but only a `Kubelet` runs them."""
+
+    api_server_flags = ()
 
     def __enter__(self):
         try:
@@ -44,7 +49,8 @@ class ControlPlane(contextlib.ExitStack):
 
     def _write_credentials(self):
         run(BINARY, "ctl", "certs", "ca", "--dir", self.folder)
-        run(BINARY, "ctl", "certs", "node", "server", "--dir", self.folder, "--host", f"{ADDRESS},{API_NAME},kubernetes.default.svc")
+        names = [ADDRESS, API_SERVICE, API_NAME, "kubernetes.default.svc"]
+        run(BINARY, "ctl", "certs", "node", "server", "--dir", self.folder, "--host", ",".join(names))
         run("openssl", "genrsa", "-out", self.folder / "accounts.key", "2048")
         self.token = os.urandom(16).hex()
         (self.folder / "tokens.csv").write_text(f"{self.token},admin,admin,system:masters\n")
@@ -67,7 +73,8 @@ class ControlPlane(contextlib.ExitStack):
         self._spawn("etcd", "--unsafe-no-fsync")
         self.start_api_server()
         common = [f"--kubeconfig={self.kubeconfig}", "--leader-elect=false", "--secure-port=0"]
-        self._spawn("kube-controller-manager", *common, "--root-ca-file=ca.crt", f"--controllers={','.join(CONTROLLERS)}")
+        keys = ["--root-ca-file=ca.crt", "--service-account-private-key-file=accounts.key"]
+        self._spawn("kube-controller-manager", *common, *keys, f"--controllers={','.join(CONTROLLERS)}")
         self._spawn("kube-scheduler", *common)
 
     def start_api_server(self):
@@ -75,9 +82,10 @@ class ControlPlane(contextlib.ExitStack):
         self.api_server = self._spawn(
             *["kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--bind-address=0.0.0.0", f"--advertise-address={ADDRESS}"],
             *["--secure-port=443", "--tls-cert-file=server.crt", "--tls-private-key-file=server.key", "--token-auth-file=tokens.csv"],
-            *["--authorization-mode=RBAC", "--service-cluster-ip-range=10.98.0.0/24", f"--service-account-issuer=https://{API_NAME}"],
+            *["--authorization-mode=RBAC", f"--service-cluster-ip-range={SERVICE_NETWORK}", f"--service-account-issuer=https://{API_NAME}"],
             *["--service-account-key-file=accounts.key", "--service-account-signing-key-file=accounts.key"],
             "--disable-admission-plugins=TaintNodesByCondition",
+            *self.api_server_flags,
         )
         wait_for("the API server", lambda: self.send("GET", "/readyz")[0] == 200, timeout=300)
 

@@ -5,19 +5,16 @@ is read-only for the pod's user. Images are replaced by local binaries. Resource
 """
 
 import contextlib
-import http.server
 import itertools
-import os
 import re
 import shutil
 import signal
-import ssl
 import threading
 import time
 import traceback
 from pathlib import Path
 
-from control_plane import ADDRESS, API_NAME, KUBELET_PORT, ApiError
+from control_plane import ADDRESS, API_NAME, ApiError
 from harness import BINARY, request
 from namespaces import SUBNET
 
@@ -44,12 +41,6 @@ class Kubelet(contextlib.AbstractContextManager):
         self._thread = threading.Thread(target=self._watch)
 
     def __enter__(self):
-        self._metrics = http.server.ThreadingHTTPServer((ADDRESS, KUBELET_PORT), MetricsHandler)
-        self._metrics.kubelet = self
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(self.plane.folder / "server.crt", self.plane.folder / "server.key")
-        self._metrics.socket = context.wrap_socket(self._metrics.socket, server_side=True)
-        threading.Thread(target=self._metrics.serve_forever).start()
         self._thread.start()
         return self
 
@@ -58,8 +49,6 @@ class Kubelet(contextlib.AbstractContextManager):
         self._thread.join()
         for pod in self.pods.values():
             pod.join()
-        self._metrics.shutdown()
-        self._metrics.server_close()
 
     def pod(self, namespace, prefix):
         """Returns the newest pod whose name begins with `prefix`."""
@@ -246,7 +235,7 @@ class Pod(threading.Thread):
         get = probe["httpGet"]
         port = next(port["containerPort"] for port in self.container["ports"] if port["name"] == get["port"])
         try:
-            return request(f"{get['scheme'].lower()}://{self.address}:{port}{get['path']}", context=UNVERIFIED)[0] == 200
+            return request(f"http://{self.address}:{port}{get['path']}")[0] == 200
         except OSError:
             return False
 
@@ -279,36 +268,3 @@ class Pod(threading.Thread):
 
 def expand(text, environment):
     return re.sub(r"\$\((\w+)\)", lambda match: environment.get(match[1], match[0]), text)
-
-
-# Like the kubelet, probes do not verify certificates.
-UNVERIFIED = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-UNVERIFIED.check_hostname = False
-UNVERIFIED.verify_mode = ssl.CERT_NONE
-
-
-class MetricsHandler(http.server.BaseHTTPRequestHandler):
-    """Serves the memory of each pod to callers whom the API server allows `nodes/metrics`."""
-
-    def do_GET(self):
-        kubelet = self.server.kubelet
-        token = self.headers.get("Authorization", "").removeprefix("Bearer ")
-        user = kubelet.plane.call("POST", "/apis/authentication.k8s.io/v1/tokenreviews", {"spec": {"token": token}})["status"]["user"]
-        spec = {"user": user["username"], "resourceAttributes": {"verb": "get", "resource": "nodes", "subresource": "metrics"}}
-        is_allowed = kubelet.plane.call("POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", {"spec": spec})["status"]["allowed"]
-        lines = []
-        for pod in list(kubelet.pods.values()):
-            if is_allowed and pod.is_ready and self.path == "/metrics/cadvisor":
-                with contextlib.suppress(OSError):
-                    size = int(Path(f"/proc/{pod.process.child.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
-                    labels = f'namespace="{pod.namespace}",pod="{pod.name}",container="{pod.container["name"]}"'
-                    lines.append(f"container_memory_working_set_bytes{{{labels}}} {size}\n")
-        # The agent may have given up on the scrape.
-        with contextlib.suppress(OSError):
-            self.send_response(200 if is_allowed else 403)
-            self.send_header("Content-Type", "text/plain; version=0.0.4")
-            self.end_headers()
-            self.wfile.write("".join(lines).encode())
-
-    def log_message(self, *_):
-        pass

@@ -67,9 +67,8 @@ class Scrape(unittest.TestCase):
     def test_the_default_jobs_send_only_the_scrape_token(self) -> None:
         jobs = yaml.safe_load(files(render(FULL))["kubernetes.yml"])["scrape_configs"]
         tokens = {job["job_name"]: job.get("authorization", {}).get("credentials_file") for job in jobs}
-        expected = dict.fromkeys(["apiserver", "kubelet", "cadvisor"], SCRAPE_TOKEN) | dict.fromkeys(
-            ["flotilla", "pods", "services", "extra"]
-        )
+        annotated = [job + kind for job in ["pods", "services"] for kind in ["", "-honor-labels", "-kube-state-metrics"]]
+        expected = dict.fromkeys(["apiserver", "kubelet", "cadvisor"], SCRAPE_TOKEN) | dict.fromkeys(["flotilla", *annotated, "extra"])
         self.assertEqual(tokens, expected)
 
     def test_a_configuration_of_the_user_stays_as_written_except_for_the_token(self) -> None:

@@ -1,9 +1,10 @@
-"""Installs the Helm chart on a real control plane, under Pod Security `restricted`. The pods run as local processes."""
+"""Installs the Helm chart across five Kubernetes nodes in three zones, under Pod Security `restricted`.
 
-import base64
+The control plane is real, and the pods run as local processes. test_real_node has the tests for which one Kubernetes node is enough.
+"""
+
 import contextlib
 import json
-import ssl
 import threading
 import time
 import unittest
@@ -16,9 +17,10 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.config import Config
 from botocore.credentials import Credentials
-from control_plane import CHART, EXAMPLES, ZONES, ControlPlane
-from harness import query, request, run, wait_for
+from control_plane import EXAMPLES, ZONES, ControlPlane
+from harness import request, run
 from kubelet import Kubelet
+from release import Release
 from test_chart import EVERYTHING, pod_spec, render
 
 plane = kubelet = None
@@ -37,20 +39,10 @@ def point(name, number):
     return json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": [{"name": name, "gauge": {"dataPoints": [data]}}]}]}]})
 
 
-class Release(unittest.TestCase):
-    """A release named flotilla in `namespace`, with the values in `files` and `values`."""
-
-    scheme = "http"
-    context = None
-
+class OnStandIn(Release):
     @classmethod
-    def upgrade(cls, *flags, values=None, check=True, wait=True):
-        command = ["helm", "upgrade", "--install", "flotilla", CHART, "--namespace", cls.namespace, "--timeout=5m", "--reset-values"]
-        command += [f"--values={file}" for file in cls.files] + ["--values=-", *flags] + (["--wait", "--wait-for-jobs"] if wait else [])
-        done = plane.run(*command, input=json.dumps(cls.values | (values or {})), check=False)
-        if check and (done.returncode != 0 or "PodSecurity" in done.stderr):
-            raise AssertionError(f"{done.stderr}\n{kubelet.logs()}")
-        return done
+    def setUpClass(cls):
+        cls.plane, cls.logs = plane, kubelet.logs
 
     def tearDown(self):
         self.assertEqual(kubelet.errors, [])
@@ -58,37 +50,11 @@ class Release(unittest.TestCase):
     def pod(self, prefix):
         return kubelet.pod(self.namespace, prefix)
 
-    def kubectl(self, *arguments, **options):
-        return plane.run("kubectl", "--namespace", self.namespace, *arguments, **options)
-
     def url(self):
         addresses = kubelet.names.get(f"flotilla.{self.namespace}.svc")
         if not addresses:
             raise OSError("the Service has no ready pod")
         return f"{self.scheme}://{addresses[0]}:9480"
-
-    def root(self):
-        key = plane.secret(self.namespace, "flotilla-root")
-        return {"Authorization": "Basic " + base64.b64encode(f"{key['access-key']}:{key['secret-key']}".encode()).decode()}
-
-    def get(self, path):
-        status, body = request(self.url() + path, headers=self.root(), context=self.context)
-        if status != 200:
-            raise OSError(f"{path}: {status} {body}")
-        return json.loads(body)
-
-    def workspace(self, name):
-        return plane.get(self.namespace, "configmaps/flotilla-workspaces")["data"][name]
-
-    def eventually(self, what, condition):
-        try:
-            return wait_for(what, condition)
-        except AssertionError as error:
-            raise AssertionError(f"{error}\n{kubelet.logs()}") from None
-
-    def series(self, expression, workspace="default"):
-        options = {"headers": self.root(), "context": self.context}
-        return self.eventually(expression, lambda: query(self.url(), expression, self.workspace(workspace), **options))
 
     def ctl(self, *arguments):
         """Runs `flotilla ctl` in the first pod, with the credentials in its environment."""
@@ -96,23 +62,20 @@ class Release(unittest.TestCase):
         self.assertEqual(process.child.wait(timeout=300), 0, process.output())
         return process.output()
 
-    def nodes(self):
-        return {node["name"]: node for node in json.loads(self.ctl("nodes", "--json"))}
-
-    def assert_refused(self, cause, *flags, job="flotilla-prepare", **options):
-        self.assertNotEqual(self.upgrade(*flags, check=False, **options).returncode, 0)
-        self.assertIn(cause, self.pod(job).process.output())
+    def job_output(self, job):
+        return self.pod(job).process.output()
 
 
-class ThreeNodes(Release):
+class ThreeNodes(OnStandIn):
     """The values of the manual. Each test leaves three healthy nodes."""
 
     namespace = "flotilla"
     files = (EXAMPLES / "values.yaml", EXAMPLES / "roles.yaml")
-    values: ClassVar = {"collection": {"interval": "5s", "kubelet": {"insecureSkipVerify": False}}, "settings": {"storage": {"memory": "256MiB"}}}
+    values: ClassVar = {"collection": {"kubelet": {"enabled": False}}, "settings": {"storage": {"memory": "256MiB"}}}
 
     @classmethod
     def setUpClass(cls):
+        super().setUpClass()
         for namespace in [cls.namespace, "monitoring"]:
             plane.add_namespace(namespace)
         cls.addClassCleanup(plane.run, "helm", "uninstall", "flotilla", "--namespace", cls.namespace, "--wait")
@@ -168,15 +131,6 @@ class ThreeNodes(Release):
         for account, audience, code in [("default", "flotilla", "AccessDenied"), ("flotilla-agent", None, "InvalidIdentityToken")]:
             with self.assertRaisesRegex(botocore.exceptions.ClientError, code):
                 self.assume("flotilla-agent", plane.account_token("flotilla", account, audience))
-
-    def test_the_agents_discover_pods_and_write_with_their_service_accounts(self):
-        example = EXAMPLES / "prometheus-agent.yaml"
-        plane.run("kubectl", "apply", "--filename", example)
-        self.addCleanup(plane.run, "kubectl", "delete", "--filename", example)
-        self.series('count(up{cluster="example", job="flotilla"} == 1) == 3', "kubernetes")
-        self.series('sum by (pod) (container_memory_working_set_bytes{namespace="flotilla", container!=""})', "kubernetes")
-        for workspace in ["default", "kubernetes"]:
-            self.series('up{cluster="example", job="pods", namespace="monitoring"} == 1', workspace)
 
     def test_an_upgrade_applies_workspaces_and_keeps_the_secrets(self):
         secrets = [plane.secret("flotilla", name) for name in ["flotilla-root", "flotilla-tls"]]
@@ -273,52 +227,3 @@ class ThreeNodes(Release):
         self.eventually("the policy to go", lambda: scale(2).returncode == 0)
         self.eventually("the node to stop", lambda: self.get("/cluster/status")["data"]["silentNodes"])
         self.upgrade("--force-conflicts")
-
-
-class Encrypted(Release):
-    """One node with HTTPS, encryption at rest, backups and an HA pair of agents."""
-
-    namespace = "encrypted"
-    scheme = "https"
-    files = ()
-    values: ClassVar = {
-        "replicas": 1,
-        "tls": {"https": True},
-        "encryption": {"enabled": True},
-        "backup": {"existingClaim": "backups"},
-        "zone": {"label": ""},
-        "settings": {"storage": {"memory": "256MiB"}, "aws": {"region": "eu-west-1", "account_id": "012345678901"}},
-        "collection": {"cluster": "pair", "interval": "5s", "kubelet": {"enabled": False}},
-        "agent": {"enabled": True, "replicas": 2},
-    }
-
-    def uninstall(self):
-        plane.run("helm", "uninstall", "flotilla", "--namespace", self.namespace, "--ignore-not-found")
-        self.eventually("the pods to stop", lambda: not plane.get(self.namespace, "pods?fieldSelector=status.phase=Running")["items"])
-
-    def test_the_data_survives_growing_and_reinstalling(self):
-        plane.add_namespace(self.namespace)
-        claim = {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}
-        plane.call("POST", f"/api/v1/namespaces/{self.namespace}/persistentvolumeclaims", {"metadata": {"name": "backups"}, "spec": claim})
-        self.addCleanup(self.uninstall)
-        self.upgrade()
-        self.context = ssl.create_default_context(cadata=plane.secret(self.namespace, "flotilla-tls")["ca.crt"])
-        # The test connects by address. The agents and the setup Job verify the name.
-        self.context.check_hostname = False
-        (up,) = self.series('up{job="flotilla"} == 1')
-        self.assertEqual((up["metric"]["cluster"], "__replica__" in up["metric"]), ("pair", False))
-        self.assertEqual(self.get("/cluster/workspaces/default")["data"]["keys"], 1)
-        self.assertIn("succeeded", self.ctl("backup", "create", "--wait"))
-
-        self.upgrade("--set=replicas=3", "--set=agent.enabled=false")
-        self.ctl("wait", "redundant", "--timeout=2m")
-        status = self.eventually("the status", lambda: self.get("/cluster/status")["data"])
-        self.assertEqual(status["replicationTarget"], 3)
-        self.assertEqual(self.get("/access")["data"]["roles"], {})
-
-        self.uninstall()
-        self.assert_refused("their nodes were not drained; use replicas=3", "--set=agent.enabled=false")
-        self.uninstall()
-        self.upgrade("--set=replicas=3", "--set=agent.enabled=false")
-        self.assertEqual(self.eventually("the status", lambda: self.get("/cluster/status")["data"])["clusterId"], status["clusterId"])
-        self.series('last_over_time(up{job="flotilla"}[1h])')

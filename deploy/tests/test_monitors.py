@@ -10,7 +10,7 @@ from typing import Any
 
 import yaml
 from control_plane import ADDRESS, ControlPlane
-from harness import Cluster, Process, query, request, wait_for
+from harness import Cluster, query, request, wait_for
 from namespaces import SUBNET
 from test_chart import render, template
 from test_chart_scrape import ACCOUNT_TOKEN, files, scrape
@@ -26,10 +26,6 @@ plane: ControlPlane
 def setUpModule() -> None:
     global plane
     plane = unittest.enterModuleContext(ControlPlane())
-    # This controller writes the scrape token into its Secret.
-    command = ["kube-controller-manager", f"--kubeconfig={plane.kubeconfig}", "--leader-elect=false", "--secure-port=0"]
-    command += ["--controllers=serviceaccount-token", "--service-account-private-key-file=accounts.key"]
-    unittest.enterModuleContext(Process(command, plane.folder / "tokens.log", cwd=plane.folder, env=plane.environment))
 
 
 def add_namespace(name: str, **labels: str) -> None:

@@ -14,7 +14,7 @@ from typing import Any
 
 import test_monitors
 import yaml
-from control_plane import ADDRESS, API_NAME, KUBELET_PORT, ZONES
+from control_plane import ADDRESS, API_NAME, API_SERVICE, KUBELET_PORT, ZONES
 from harness import BINARY, Cluster, query, request, run, wait_for
 from test_chart import render
 from test_chart_scrape import files
@@ -22,8 +22,6 @@ from test_monitors import add_namespace, create, install_accounts, install_crds
 
 VALUES = {"scrape": {"preset": "kube-prometheus-stack"}, "collection": {"cluster": "eu"}}
 PREFIX = "kps-kube-prometheus-stack"
-# The address of the Service `kubernetes`. Its endpoint is at `ADDRESS`.
-API_SERVICE = "10.98.0.1"
 POD_NETWORK = "10.97.0"
 NAMED_PORTS = {"http": 8080, "https": 8443, "reloader-web": 8080}
 TOKEN_PORTS = [KUBELET_PORT, 10257, 10259]

@@ -17,28 +17,95 @@
     - {source_labels: [__meta_kubernetes_pod_name], target_label: instance}
 {{- end -}}
 
-{{/* The scrape configurations of the agent, the collector and the nodes. */}}
-{{- define "flotilla.scrapeConfigs" -}}
-{{ include "flotilla.ownJob" . }}
-- job_name: pods
-  kubernetes_sd_configs: [{role: pod}]
+{{/*
+The jobs for the annotated pods or services. Takes (dict "job" NAME "role" ROLE "annotated" pod|service "rules" LIST "labels" LIST).
+
+A job decides for all its targets whose label wins if a series has one that the target has too. So there are three jobs. They divide the
+targets among them, and all set the same label "job".
+*/}}
+{{- define "flotilla.annotatedJobs" -}}
+{{- $annotation := printf "__meta_kubernetes_%s_annotation_prometheus_io" .annotated -}}
+{{- $sources := dict "namespace" "namespace" "service" "service_name" "pod" "pod_name" "node" "pod_node_name" -}}
+{{- range $kind := list "plain" "honor-labels" "kube-state-metrics" }}
+- job_name: {{ $.job }}{{ if ne $kind "plain" }}-{{ $kind }}{{ end }}
+  {{- if eq $kind "honor-labels" }}
+  honor_labels: true
+  {{- end }}
+  kubernetes_sd_configs: [{role: {{ $.role }}}]
   relabel_configs:
-    - {source_labels: [__meta_kubernetes_pod_annotation_prometheus_io_scrape], regex: "true", action: keep}
-    - {source_labels: [__meta_kubernetes_pod_phase], regex: Running, action: keep}
-    - {source_labels: [__meta_kubernetes_pod_container_init], regex: "true", action: drop}
-    - {source_labels: [__meta_kubernetes_pod_annotation_prometheus_io_scheme], regex: "(https?)", target_label: __scheme__}
-    - {source_labels: [__meta_kubernetes_pod_annotation_prometheus_io_path], regex: (.+), target_label: __metrics_path__}
-    - source_labels: [__address__, __meta_kubernetes_pod_annotation_prometheus_io_port]
+    - {source_labels: [{{ $annotation }}_scrape], regex: "true", action: keep}
+    - {target_label: __tmp_kind, replacement: plain}
+    - {source_labels: [{{ $annotation }}_honor_labels], regex: "true", target_label: __tmp_kind, replacement: honor-labels}
+    - source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_name, __meta_kubernetes_pod_label_k8s_app, __meta_kubernetes_pod_label_app]
+      regex: (.*;)?kube-state-metrics(;.*)?
+      target_label: __tmp_kind
+      replacement: kube-state-metrics
+    - {source_labels: [{{ $annotation }}_honor_labels], regex: "false", target_label: __tmp_kind, replacement: plain}
+    - {source_labels: [__tmp_kind], regex: {{ $kind }}, action: keep}
+    {{- range $.rules }}
+    - {{ toJson . }}
+    {{- end }}
+    - {source_labels: [{{ $annotation }}_scheme], regex: "(https?)", target_label: __scheme__}
+    - {source_labels: [{{ $annotation }}_path], regex: (.+), target_label: __metrics_path__}
+    - {regex: {{ $annotation }}_param_(.+), replacement: __param_$1, action: labelmap}
+    - source_labels: [__address__, {{ $annotation }}_port]
       regex: '(\[.+\]|[^:]+)(?::\d+)?;(\d+)'
       replacement: $1:$2
       target_label: __address__
-    - {source_labels: [__meta_kubernetes_namespace], target_label: namespace}
-    - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
-    - {source_labels: [__meta_kubernetes_pod_node_name], target_label: node}
+    - {target_label: job, replacement: {{ $.job }}}
+    {{- range $.labels }}
+    - {source_labels: [__meta_kubernetes_{{ get $sources . }}], target_label: {{ . }}}
+    {{- end }}
+  {{- if eq $kind "kube-state-metrics" }}
+  {{- /* With honor_labels, a series without one of these would get the exporter's, and an unscheduled pod would count on its node. */}}
+  metric_relabel_configs:
+    {{- range $.labels }}
+    - {source_labels: [exported_{{ . }}], target_label: {{ . }}}
+    {{- end }}
+    - {regex: exported_({{ join "|" $.labels }}), action: labeldrop}
+  {{- end }}
+{{- end }}
+{{- end -}}
+
+{{- define "flotilla.podJobs" -}}
+job: pods
+role: pod
+annotated: pod
+labels: [namespace, pod, node]
+rules:
+  - {source_labels: [__meta_kubernetes_pod_phase], regex: Running, action: keep}
+  - {source_labels: [__meta_kubernetes_pod_container_init], regex: "true", action: drop}
+{{- end -}}
+
+{{- define "flotilla.serviceJobs" -}}
+job: services
+role: endpointslice
+annotated: service
+labels: [namespace, service, pod, node]
+rules:
+  - {source_labels: [__meta_kubernetes_pod_phase], regex: Pending|Succeeded|Failed, action: drop}
+  # Discovery also lists the ports of the pods that the service does not publish.
+  - {source_labels: [__meta_kubernetes_endpointslice_port], regex: .+, action: keep}
+{{- end -}}
+
+{{/* The scrape configurations of the agent, the collector and the nodes. Takes (list $ COMPONENT). */}}
+{{- define "flotilla.scrapeConfigs" -}}
+{{- $ := first . -}}
+{{- $component := last . -}}
+{{- with $ -}}
+{{ include "flotilla.ownJob" . }}
+{{- include "flotilla.annotatedJobs" (include "flotilla.podJobs" . | fromYaml) }}
 {{- if .Values.collection.kubelet.enabled }}
 {{- range $job, $path := dict "kubelet" "/metrics" "cadvisor" "/metrics/cadvisor" }}
 - job_name: {{ $job }}
   metrics_path: {{ $path }}
+  {{- if eq $job "cadvisor" }}
+  {{- /*
+  By default, samples with timestamps get no stale markers, so a container that has ended would count in sums for five more minutes.
+  The senders cannot track them: a Prometheus agent refuses a sample that cAdvisor repeats, and then marks its running container as stale.
+  */}}
+  {{ ternary "track_timestamps_staleness: true" "honor_timestamps: false" (eq $component "node") }}
+  {{- end }}
   scheme: https
   authorization: {credentials_file: /var/run/secrets/kubernetes.io/serviceaccount/token}
   tls_config:
@@ -51,6 +118,7 @@
 {{- end }}
 {{- with .Values.collection.extraScrapeConfigs }}
 {{ toYaml . }}
+{{- end }}
 {{- end }}
 {{- end -}}
 

@@ -8,6 +8,28 @@
 {{ .kinds | default (list "ServiceMonitor" "PodMonitor" "Probe" "PrometheusRule") | toJson }}
 {{- end -}}
 
+{{- define "flotilla.operatorKinds" -}}
+{{ list "ServiceMonitor" "PodMonitor" "Probe" "PrometheusRule" "ScrapeConfig" "AlertmanagerConfig" | toJson }}
+{{- end -}}
+
+{{/* The kinds of the Prometheus Operator that the cluster has and no selection reads. Listing their objects would need a permission. */}}
+{{- define "flotilla.ignoredKinds" -}}
+{{- $monitors := include "flotilla.monitors" . | fromJson -}}
+{{- $read := list -}}
+{{- if $monitors.enabled -}}
+{{- range $monitors.selections }}{{ $read = concat $read (include "flotilla.kinds" . | fromJsonArray) }}{{ end -}}
+{{- end -}}
+{{- $ignored := list -}}
+{{- range $kind := include "flotilla.operatorKinds" . | fromJsonArray -}}
+{{- range list "v1" "v1alpha1" -}}
+{{- if and ($.Capabilities.APIVersions.Has (printf "monitoring.coreos.com/%s/%s" . $kind)) (not (has $kind $read)) -}}
+{{- $ignored = append $ignored $kind -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- uniq $ignored | join ", " -}}
+{{- end -}}
+
 {{/* scrape.monitors with the defaults of the preset, and the kind for dashboards. */}}
 {{- define "flotilla.monitors" -}}
 {{- $monitors := deepCopy .Values.scrape.monitors -}}
@@ -16,7 +38,7 @@
 {{- /* The ports of the kubelet, the controller manager and the scheduler. */ -}}
 {{- $recipients := list (dict "networks" $monitors.networks "ports" (list 10250 10257 10259)) -}}
 {{- $_ := set $monitors "tokenRecipients" ($monitors.tokenRecipients | default $recipients) -}}
-{{- $kinds := list "ServiceMonitor" "PodMonitor" "Probe" "PrometheusRule" "ScrapeConfig" "AlertmanagerConfig" -}}
+{{- $kinds := include "flotilla.operatorKinds" . | fromJsonArray -}}
 {{- range $monitors.selections }}{{ $_ := set . "kinds" (.kinds | default $kinds) }}{{ end -}}
 {{- end -}}
 {{- if $monitors.dashboards -}}
@@ -75,24 +97,8 @@ scrape_configs:
     kubernetes_sd_configs: [{role: endpointslice, namespaces: {names: [default]}}]
     relabel_configs:
       - {source_labels: [__meta_kubernetes_service_name, __meta_kubernetes_endpointslice_port_name], regex: kubernetes;https, action: keep}
-  - job_name: services
-    kubernetes_sd_configs: [{role: endpointslice}]
-    relabel_configs:
-      - {source_labels: [__meta_kubernetes_service_annotation_prometheus_io_scrape], regex: "true", action: keep}
-      - {source_labels: [__meta_kubernetes_pod_phase], regex: Pending|Succeeded|Failed, action: drop}
-      # Discovery also lists the ports of the pods that the service does not publish.
-      - {source_labels: [__meta_kubernetes_endpointslice_port], regex: .+, action: keep}
-      - {source_labels: [__meta_kubernetes_service_annotation_prometheus_io_scheme], regex: "(https?)", target_label: __scheme__}
-      - {source_labels: [__meta_kubernetes_service_annotation_prometheus_io_path], regex: (.+), target_label: __metrics_path__}
-      - source_labels: [__address__, __meta_kubernetes_service_annotation_prometheus_io_port]
-        regex: '(\[.+\]|[^:]+)(?::\d+)?;(\d+)'
-        replacement: $1:$2
-        target_label: __address__
-      - {source_labels: [__meta_kubernetes_namespace], target_label: namespace}
-      - {source_labels: [__meta_kubernetes_service_name], target_label: service}
-      - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
-      - {source_labels: [__meta_kubernetes_pod_node_name], target_label: node}
-  {{- include "flotilla.scrapeConfigs" . | nindent 2 }}
+  {{- include "flotilla.annotatedJobs" (include "flotilla.serviceJobs" . | fromYaml) | trim | nindent 2 }}
+  {{- include "flotilla.scrapeConfigs" (list . "node") | nindent 2 }}
 {{- end }}
 {{- end -}}
 

@@ -17,7 +17,7 @@ remote_write:
     {{- end }}
     queue_config: {retry_on_http_429: true}
 scrape_configs:
-  {{- include "flotilla.scrapeConfigs" . | nindent 2 }}
+  {{- include "flotilla.scrapeConfigs" (list . "agent") | nindent 2 }}
 {{- end -}}
 
 {{- if .Values.agent.enabled -}}

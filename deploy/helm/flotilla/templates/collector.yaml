@@ -8,7 +8,7 @@ receivers:
       global: {scrape_interval: {{ .Values.collection.interval }}}
       scrape_configs:
         {{- /* The collector reads $ as the start of a variable. */}}
-        {{- include "flotilla.scrapeConfigs" . | replace "$" "$$" | nindent 8 }}
+        {{- include "flotilla.scrapeConfigs" (list . "collector") | replace "$" "$$" | nindent 8 }}
 processors:
   memory_limiter: {check_interval: 1s, limit_percentage: 80, spike_limit_percentage: 20}
   attributes:
