@@ -80,7 +80,7 @@ class FirstBuild(unittest.TestCase):
                 done = self.engine.run("docker-compose", "up", "--wait", cwd=self.clone, timeout=900)
                 self.assertNotIn("Pulling", done.stderr)
                 self.assertEqual([request(f"{url}/-/ready")[0] for url in NODES.values()], [200] * 3)
-                self.assertIn("Watchdog", self.engine.run("docker-compose", "exec", "node1", "flotilla", "ctl", "rules", cwd=self.clone).stdout)
+                self.assertIn("Watchdog", run(BINARY, "ctl", "rules", "list", "--url", NODES["node1"]).stdout)
 
     def test_make_image_compiles_on_the_host_only_if_the_binary_will_run_in_the_image(self):
         own = self.engine.docker("run", "--rm", BASE_IMAGE, "getconf", "GNU_LIBC_VERSION").stdout.strip()
