@@ -98,8 +98,8 @@ impl Inputs {
 }
 
 fn read_at_most(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-    // Opening a pipe would block, and its content could not be read again.
-    if !fs::metadata(path)?.is_file() {
+    // Opening a pipe would block, and its content could not be read again. `/dev/null` is the usual empty configuration.
+    if !fs::metadata(path)?.is_file() && path != Path::new("/dev/null") {
         return Err(io::Error::other("not a regular file"));
     }
     let mut bytes = Vec::new();
@@ -124,4 +124,15 @@ fn expand(pattern: &Path) -> Result<Vec<PathBuf>, FileError> {
         }
     }
     Ok(files)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_null_device_is_an_empty_file_and_another_device_is_refused() {
+        assert_eq!(read_at_most(Path::new("/dev/null"), 1).unwrap(), b"");
+        assert_eq!(read_at_most(Path::new("/dev/zero"), 1).unwrap_err().to_string(), "not a regular file");
+    }
 }
