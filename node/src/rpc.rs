@@ -109,8 +109,10 @@ impl NodeService {
         let Some(offered) = key_id else { return Ok(()) };
         let mut required = meta.required_keys();
         required.insert(keys.cluster_key_id(&meta));
-        let missing = required.iter().find(|id| !offered.split(',').any(|offered| offered == *id));
-        let difference = missing.and_then(|missing| bootstrap::key_difference(offered, "the cluster", missing));
+        if required.iter().all(|id| offered.split(',').any(|offered| offered == id)) {
+            return Ok(());
+        }
+        let difference = bootstrap::key_difference(offered, "the cluster", &Vec::from_iter(required).join(","));
         difference.map_or(Ok(()), |reason| Err(Status::failed_precondition(reason)))
     }
 

@@ -108,13 +108,19 @@ fn unreachable(store: StoreId, reason: &dyn fmt::Display) -> TransportError {
     TransportError::Unreachable { store, reason: reason.to_string() }
 }
 
+/// Names the first cause of a status that has one. Its `Display` would print the causes in debug syntax.
+pub(super) fn describe(status: &tonic::Status) -> String {
+    let causes = std::iter::successors(std::error::Error::source(status), |error| error.source());
+    causes.last().map_or_else(|| status.to_string(), |cause| format!("{}: {cause}", status.message()))
+}
+
 /// A refusal of the peer's hello check travels as `failed precondition`.
 fn failed(store: StoreId, status: &tonic::Status) -> TransportError {
     match status.code() {
         tonic::Code::FailedPrecondition => TransportError::Rejected { store, reason: status.message().to_owned() },
         tonic::Code::DeadlineExceeded => TransportError::Timeout(store),
         tonic::Code::Unimplemented => TransportError::UnknownRequest(store),
-        _ => unreachable(store, status),
+        _ => unreachable(store, &describe(status)),
     }
 }
 

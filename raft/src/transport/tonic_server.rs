@@ -62,7 +62,7 @@ impl RaftTransport for RaftService {
     async fn snapshot(&self, request: Request<Streaming<Block>>) -> Result<Response<SnapshotAck>, Status> {
         let remote = Remote::of(&request);
         let blocks = request.into_inner().map(move |block| {
-            let block = block.map_err(|status| status.to_string())?;
+            let block = block.map_err(|status| super::tonic_client::describe(&status))?;
             if let Some(Content::Header(header)) = &block.body {
                 let said = header.hello.as_ref().map_or(0, |hello| hello.store_id);
                 remote.check(StoreId(said)).map_err(|error| error.to_string())?;

@@ -91,7 +91,12 @@ pub async fn answer(
             if let Some(reason) = show::impairment(node, store) {
                 return Err(ApiError::bad_data(format_args!("node {store} cannot lead, because it is impaired: {reason}")));
             }
-            ask(node, MetaCommand::PreferLeader { shard: number(path_text(path, "shard"))?, store }).await?
+            let shard = number(path_text(path, "shard"))?;
+            let answer = propose(node.cluster(), MetaCommand::PreferLeader { shard, store }).await;
+            told(match answer.map_err(|e| ApiError::new(ErrorType::Unavailable, e))? {
+                MetaResponse::NotFound { .. } => MetaResponse::NotFound { id: format!("shard {shard} whose leader can be chosen") },
+                answer => answer,
+            })?
         }
         ClusterEndpoint::CancelOperator => {
             let rest_until_ms = node.cluster().time().now().ok().filter(|_| meta.level >= LEVEL_ROOM).map(|now_ms| now_ms + REST_MS);

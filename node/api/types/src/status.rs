@@ -101,7 +101,9 @@ pub enum KeyState {
     InUse,
     /// Only backups need it.
     BackupsOnly,
-    /// It can be destroyed.
+    /// This cluster has never encrypted with it. The backups of another may need it.
+    Foreign,
+    /// This cluster has replaced it, and no longer needs it.
     Unused,
     /// A state of a later version.
     #[serde(other)]

@@ -111,7 +111,11 @@ pub fn decide(own_address: &str, own_incarnation: &str, initial_nodes: &[String]
 /// Explains to the node with the key `own` that `other` has the key `theirs`, if these differ. An ID is empty without a key file.
 #[must_use]
 pub fn key_difference(own: &str, other: &str, theirs: &str) -> Option<String> {
-    let describe = |id: &str| if id.is_empty() { "no key file".to_owned() } else { format!("the key {id}") };
+    let describe = |id: &str| match id {
+        "" => "no key file".to_owned(),
+        ids if ids.contains(',') => format!("the keys {}", ids.replace(',', " and ")),
+        id => format!("the key {id}"),
+    };
     let remedy = "give all nodes the same --storage.encryption-key-file, or none";
     (own != theirs).then(|| format!("{other} has {}, and this node has {}; {remedy}", describe(theirs), describe(own)))
 }

@@ -68,8 +68,10 @@ async fn c11_a_backup_names_its_key_and_a_restore_moves_it_to_the_current_one() 
     let flags = [folder_flag(&store), key_flag(&other_keys)];
     write_keys(&other_keys, &[OLD, OF_OTHER_CLUSTER]);
     let mut other = BackupCluster::start(1, &flags);
+    let status = wait_keys(&other.operator, &["current", "foreign"]);
+    assert!(!status["notes"].to_string().contains("destroyed"), "{status}");
     other.operator.job(&format!("restore {before}"));
-    wait_keys(&other.operator, &["current", "unused"]);
+    wait_keys(&other.operator, &["current", "foreign"]);
     write_keys(&other_keys, &[OF_OTHER_CLUSTER]);
     other.up.kill(1..=1);
     assert_signs_in(&other.operator, &access_key);

@@ -1,16 +1,23 @@
 //! Describes a rotation of the key file: which keys the nodes and the backups need, and which can be destroyed.
 
+use super::assess::is_former;
 use super::problem::{counted, named};
 use api_types::status::{EncryptionKey, KeyState};
 use meta::MetaState;
 use meta::key_files::KeyReport;
+use meta::state::StoreRecord;
 use std::collections::BTreeSet;
 
 /// Returns the names of the nodes whose report passes a test. A node that has not reported has no keys.
 fn nodes_where(meta: &MetaState, is_included: impl Fn(&KeyReport) -> bool) -> Vec<String> {
     let unreported = KeyReport::default();
     let stores = meta.stores.values().filter(|store| is_included(meta.key_files.stores.get(&store.store_id).unwrap_or(&unreported)));
-    stores.map(|store| store.report.name.clone()).collect()
+    stores.map(|store| name(meta, store)).collect()
+}
+
+fn name(meta: &MetaState, store: &StoreRecord) -> String {
+    let name = &store.report.name;
+    if is_former(meta, store) { format!("{name} (its lost disk, until `flotilla ctl remove {}`)", store.store_id) } else { name.clone() }
 }
 
 fn is_in_a_file(meta: &MetaState, id: &String) -> bool {
@@ -44,6 +51,8 @@ fn describe(meta: &MetaState, id: &String) -> EncryptionKey {
         KeyState::InUse
     } else if backups > 0 {
         KeyState::BackupsOnly
+    } else if !meta.key_files.former.contains(id) {
+        KeyState::Foreign
     } else {
         KeyState::Unused
     };
@@ -73,9 +82,14 @@ fn note(meta: &MetaState, key: &EncryptionKey) -> Option<String> {
             format!("The key {id} is being replaced. Keep it in the key file: it is needed on {}.", named("node", &key.nodes))
         }
         KeyState::BackupsOnly => format!("No node needs the key {id}. {removal} for {} of this cluster.", counted(key.backups, "backup")),
-        KeyState::Unused if is_listed => {
-            format!("No node and no backup of this cluster needs the key {id}. Remove it from the key file. It can then be destroyed.")
-        }
+        KeyState::Foreign => format!(
+            "No node needs the key {id}, and this cluster has never used it. Remove it from the key file when you have restored the backups that \
+             need it, and keep a copy as long as those."
+        ),
+        KeyState::Unused if is_listed => format!(
+            "No node and no backup of this cluster needs the key {id}. Remove it from the key file. It can then be destroyed, unless another \
+             cluster or its backups have it too."
+        ),
         KeyState::Current | KeyState::Unused | KeyState::Unknown => return None,
     })
 }
