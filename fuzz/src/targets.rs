@@ -13,8 +13,9 @@ mod scrape_config;
 mod sigv4;
 mod split;
 mod template;
+mod wal;
 
-pub(crate) const TARGETS: [crate::Target; 12] = [
+pub(crate) const TARGETS: [crate::Target; 13] = [
     remote_write::TARGET,
     otlp::TARGET,
     scrape::TARGET,
@@ -22,6 +23,7 @@ pub(crate) const TARGETS: [crate::Target; 12] = [
     regex::TARGET,
     chunks::TARGET,
     block::TARGET,
+    wal::TARGET,
     rules::TARGET,
     scrape_config::TARGET,
     template::TARGET,

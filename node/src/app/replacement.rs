@@ -1,6 +1,9 @@
-//! Takes over from a Prometheus: applies its retention, and imports the blocks in its data directory without changing them.
+//! Takes over from a Prometheus: applies its retention, and imports its data directory without changing it.
 //!
+//! The head, which is in the write-ahead log, comes first, and the rules of the workspace wait for it. The blocks follow.
 //! `flotilla tool import` does the import in a child process, through a listener on the loopback interface that exists only meanwhile.
+
+mod imported;
 
 use api::ApiHandle;
 use api::admin::health::report_import;
@@ -13,24 +16,20 @@ use axum::middleware::map_request;
 use base::config::{Address, Replacement};
 use base::host::{Host, System};
 use cluster::meta_client::{MetaError, propose};
+use imported::{DirectoryPart, ImportOutcome, Imported};
 use meta::service::ServiceCommand;
 use meta::{MetaCommand, MetaResponse};
-use std::collections::BTreeSet;
+use std::future;
 use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fs, future};
 use subtle::ConstantTimeEq;
 
-/// Has the retention at the last import in milliseconds, and then the blocks that were imported. It is in the node's data directory.
-const IMPORTED: &str = "imported-blocks";
-/// The last line of that file after an import that has ended with [`EXIT_INCOMPLETE`].
-const INCOMPLETE: &str = "incomplete";
 /// The exit status of an import that has skipped damaged or refused samples.
 const EXIT_INCOMPLETE: i32 = 3;
-const IMPORTING: &str = "the blocks of Prometheus are being imported, so queries may lack history";
+const IMPORTING: &str = "the samples of Prometheus are being imported, so queries may lack history";
 const PAUSE: Duration = Duration::from_millis(250);
 
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +42,7 @@ enum TakeoverError {
     Refused { reason: String },
     #[error("the import has ended with {status}")]
     Import { status: ExitStatus },
-    #[error("samples were damaged or refused; delete {} to import again, or move the blocks away to accept the loss", record.display())]
+    #[error("samples were damaged or refused; delete {} to import again, or move the files of Prometheus away to accept the loss", record.display())]
     Incomplete { record: PathBuf },
 }
 
@@ -59,6 +58,7 @@ impl Drop for Running {
 
 pub(super) async fn run(node: Arc<ApiHandle>, shared: Shared, replacement: Replacement) {
     let result = Box::pin(take_over(&node, shared, &replacement)).await;
+    node.rules().release_rules();
     let warning =
         result.err().map(|error| format!("the history of Prometheus may be incomplete: {error}; see the log, and restart the node"));
     warning.iter().for_each(|warning| tracing::error!("{warning}"));
@@ -66,10 +66,13 @@ pub(super) async fn run(node: Arc<ApiHandle>, shared: Shared, replacement: Repla
 }
 
 async fn take_over(node: &Arc<ApiHandle>, shared: Shared, replacement: &Replacement) -> Result<(), TakeoverError> {
-    let (path, record) = (replacement.tsdb_path.clone(), node.cluster().config().node.data.join(IMPORTED));
-    let (blocks, imported) = (blocks(&path)?, fs::read_to_string(&record).unwrap_or_default());
-    let has_new_block = blocks.iter().any(|block| !imported.lines().any(|line| line == block));
-    report_import(node, has_new_block.then(|| IMPORTING.to_owned()));
+    let path = &replacement.tsdb_path;
+    let mut imported = Imported::read(path, &node.cluster().config().node.data)?;
+    let is_head_new = imported.is_due(DirectoryPart::Head);
+    if !is_head_new {
+        node.rules().release_rules();
+    }
+    report_import(node, (is_head_new || imported.is_due(DirectoryPart::Blocks)).then(|| IMPORTING.to_owned()));
     let id = &node.cluster().config().scrape.workspace;
     let (workspace, now_ms) = loop {
         match node.cluster().meta().workspace(id).zip(node.cluster().time().now().ok()).filter(|_| api::health::missing(node).is_none()) {
@@ -81,30 +84,22 @@ async fn take_over(node: &Arc<ApiHandle>, shared: Shared, replacement: &Replacem
     if retention_ms != workspace.record.limits.retention_ms {
         set_retention(node, id, retention_ms, now_ms).await?;
     }
-    // A shorter retention may have refused samples.
-    let is_raised = imported.lines().next().and_then(|line| line.parse().ok()).is_some_and(|ms: i64| ms < retention_ms);
-    let mut is_complete = !imported.ends_with(INCOMPLETE) || !blocks.iter().any(|name| file_tools::is_ulid(name));
-    if has_new_block || is_raised && !blocks.is_empty() {
+    imported.set_retention(retention_ms);
+    let due: Vec<_> = [DirectoryPart::Head, DirectoryPart::Blocks].into_iter().filter(|part| imported.is_due(*part)).collect();
+    let mut result = Ok(());
+    for part in &due {
         report_import(node, Some(IMPORTING.to_owned()));
-        tracing::info!(path = %path.display(), "importing the blocks of Prometheus");
-        is_complete = import(node, shared, &path).await?;
-        let lines = Vec::from_iter(blocks.iter().map(String::as_str).chain((!is_complete).then_some(INCOMPLETE)));
-        fs::write(&record, format!("{retention_ms}\n{}", lines.join("\n")))?;
+        tracing::info!(path = %path.display(), "importing {part} of Prometheus");
+        // A part that fails does not keep the other from being imported.
+        let recorded = import(node, shared.clone(), path, *part).await.and_then(|outcome| Ok(imported.record(*part, outcome)?));
+        result = result.and(recorded);
+        node.rules().release_rules();
+    }
+    result?;
+    if !due.is_empty() {
         tracing::info!("the import has ended; the files of Prometheus are unchanged, and are no longer read");
     }
-    if is_complete { Ok(()) } else { Err(TakeoverError::Incomplete { record }) }
-}
-
-/// Returns the names of the blocks, and `wal` if there is a write-ahead log, of which the import reports the time range.
-fn blocks(path: &Path) -> io::Result<BTreeSet<String>> {
-    let entries = match fs::read_dir(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeSet::new()),
-        entries => entries?.collect::<io::Result<Vec<_>>>()?,
-    };
-    let has_samples =
-        |log: &Path| fs::read_dir(log).into_iter().flatten().flatten().any(|file| file.metadata().is_ok_and(|one| one.len() > 0));
-    let names = entries.iter().filter_map(|entry| entry.file_name().into_string().ok());
-    Ok(names.filter(|name| file_tools::is_ulid(name) || name == "wal" && has_samples(&path.join(name))).collect())
+    if imported.has_loss() { Err(TakeoverError::Incomplete { record: imported.into_path() }) } else { Ok(()) }
 }
 
 async fn set_retention(node: &ApiHandle, id: &str, retention_ms: i64, now_ms: i64) -> Result<(), TakeoverError> {
@@ -121,12 +116,13 @@ async fn set_retention(node: &ApiHandle, id: &str, retention_ms: i64, now_ms: i6
     }
 }
 
-/// Returns whether no sample within the retention was damaged or refused.
-async fn import(node: &Arc<ApiHandle>, shared: Shared, path: &Path) -> Result<bool, TakeoverError> {
+async fn import(node: &Arc<ApiHandle>, shared: Shared, path: &Path, part: DirectoryPart) -> Result<ImportOutcome, TakeoverError> {
     let (config, listener) = (node.cluster().config(), System.bind(&Address::new("127.0.0.1", 0)).await?);
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["tool", "import", "--no-external-labels", "--concurrency=1", "--retry-for=5m", "--workspace", &config.scrape.workspace]);
-    command.args(["--takeover", "--skip-damaged"]);
+    command.args(["--takeover", "--skip-damaged", "--only", part.name()]);
+    // The root file system of a container is often read-only.
+    command.arg("--tmp-dir").arg(&config.node.data);
     command.arg(format!("--url=http://{}", listener.local_addr()?)).arg("--state-dir").arg(&config.node.data).arg("--").arg(path);
     let mut routes = router::build(shared);
     if !node.gate().is_on() {
@@ -146,7 +142,8 @@ async fn import(node: &Arc<ApiHandle>, shared: Shared, path: &Path) -> Result<bo
         _ = log => {}
     }
     match child.0.wait()? {
-        status if status.success() || status.code() == Some(EXIT_INCOMPLETE) => Ok(status.success()),
+        status if status.success() => Ok(ImportOutcome::Complete),
+        status if status.code() == Some(EXIT_INCOMPLETE) => Ok(ImportOutcome::Incomplete),
         status => Err(TakeoverError::Import { status }),
     }
 }

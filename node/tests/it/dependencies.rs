@@ -25,6 +25,7 @@ const TABLE: &[[&str; 3]] = &[
     ["http_config", "yaml", "rocksdb openraft prost"],
     ["alerting", "model yaml http_config", "rocksdb openraft prost"],
     ["exchange", "model", "rocksdb openraft"],
+    ["prometheus_wal", "model exchange", "rocksdb openraft"],
     ["relabel", "model", "rocksdb openraft"],
     ["scrape_config", "model yaml http_config relabel", "alerting"],
     ["metric_usage", "model promql", "rocksdb openraft"],

@@ -49,7 +49,8 @@ async fn the_command_line_of_prometheus_scrapes_itself_imports_the_blocks_and_op
     run(flotilla().args(["tool", "import", "--url", &source.url]).arg(history)).unwrap();
     run(flotilla().args(["tool", "export", "--url", &source.url, "--start=50d", "--output"]).arg(&tsdb)).unwrap();
     fs::create_dir(tsdb.join("wal")).unwrap();
-    fs::write(tsdb.join("wal/00000000"), "samples").unwrap();
+    // A crash has cut the only record.
+    fs::write(tsdb.join("wal/00000000"), [1, 0]).unwrap();
     let originals: Vec<_> = files(&tsdb).into_iter().map(|path| (fs::read(&path).unwrap(), path)).collect();
     write(
         &dir,
@@ -62,7 +63,7 @@ async fn the_command_line_of_prometheus_scrapes_itself_imports_the_blocks_and_op
     let mut node = Node::prometheus(dir.path(), port, &[&flags[..], &["--storage.tsdb.retention.time=30d"]].concat());
     eventually("the import ends", || node.log().contains("the import has ended;").then_some(()));
     assert_eq!(value(port, "sum_over_time(old[1y])"), "7");
-    eventually("expired samples and the write-ahead log leave no warning", || (!status(&node).contains("of Prometheus")).then_some(()));
+    eventually("expired samples and a torn record leave no warning", || (!status(&node).contains("of Prometheus")).then_some(()));
     assert!(node.log().contains("write-ahead log") && node.log().matches("--web.console.templates").count() == 1, "{}", node.log());
     eventually("the node has scraped itself", || (value(port, "up*scrape_timeout_seconds") == "1").then_some(()));
     assert_eq!(json_of(port, "/prom/api/v1/query?query=vector(1)")["status"], "success");
@@ -93,7 +94,7 @@ async fn the_command_line_of_prometheus_scrapes_itself_imports_the_blocks_and_op
 }
 
 #[test]
-fn a_damaged_block_or_a_refused_series_holds_up_no_other_and_the_status_keeps_warning() {
+fn a_damaged_block_or_log_or_a_refused_series_holds_up_no_other_and_the_status_keeps_warning() {
     const WARNING: &str = "samples were damaged or refused";
     let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(2));
     let (source, tsdb) = (Single::start(&[]), dir.path().join("data"));
@@ -123,7 +124,12 @@ fn a_damaged_block_or_a_refused_series_holds_up_no_other_and_the_status_keeps_wa
     start("7", true).stop();
     fs::remove_dir_all(damaged).unwrap();
     fs::remove_file(tsdb.join("flotilla/imported-blocks")).unwrap();
+    fs::create_dir(tsdb.join("wal")).unwrap();
+    fs::write(tsdb.join("wal/00000000"), "not a record").unwrap();
+    let mut node = start("7", true);
+    assert!(node.log().contains("wal/00000000: the record at byte 0 is malformed"), "{}", node.log());
+    node.stop();
+    fs::remove_dir_all(tsdb.join("wal")).unwrap();
     let node = start("7", false);
-    eventually("the import ends", || node.log().contains("the import has ended;").then_some(()));
-    eventually("no warning is left", || (!status(&node).contains("of Prometheus")).then_some(()));
+    assert!(!node.log().contains("importing the"));
 }

@@ -4,6 +4,7 @@ mod blocks;
 mod completeness;
 mod faults;
 mod files;
+mod head;
 mod mistakes;
 mod peers;
 mod replicas;

@@ -63,6 +63,17 @@ pub struct Compaction {
     /// Whether Prometheus found the block empty and is about to delete it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deletable: bool,
+    /// Which part of the head it was made from, if not from all series.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hints: Option<Vec<String>>,
+}
+
+impl Compaction {
+    /// Whether Prometheus has dropped all in-order samples up to the end of the block from its head.
+    #[must_use]
+    pub fn ends_head(&self) -> bool {
+        !self.hints.iter().flatten().any(|hint| matches!(hint.as_str(), "from-out-of-order" | "from-stale-series" | "from-selected-series"))
+    }
 }
 
 /// The section of Thanos and Mimir.

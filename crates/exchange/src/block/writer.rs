@@ -45,7 +45,7 @@ impl BlockWriter {
         // Prometheus ignores and removes directories with this suffix.
         let directory = parent.join(format!("{ulid}.tmp-for-creation"));
         fs::create_dir(&directory).map_err(io_error(&directory))?;
-        let compaction = Compaction { level: 1, sources: Some(vec![ulid.to_owned()]), deletable: false };
+        let compaction = Compaction { level: 1, sources: Some(vec![ulid.to_owned()]), ..Compaction::default() };
         Ok(Self {
             parent: parent.to_owned(),
             meta: Meta { ulid: ulid.to_owned(), min_time: i64::MAX, max_time: i64::MIN, compaction, version: 1, ..Meta::default() },

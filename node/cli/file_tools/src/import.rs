@@ -8,6 +8,7 @@ mod cold;
 mod conflicts;
 mod discover;
 mod files;
+mod head;
 mod input;
 mod labels;
 mod merge;
@@ -48,7 +49,7 @@ const ORDER_VERSION: u8 = 3;
 /// Arguments of `flotilla tool import`.
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
-    /// A directory with TSDB blocks, a file of OpenMetrics, Prometheus text or JSON lines (- for standard input), the URL of a server
+    /// A directory with TSDB blocks or a write-ahead log, a file of OpenMetrics, Prometheus text or JSON lines (- for standard input), the URL of a server
     /// with remote read, or the folder or bucket (s3://, gs://, az://) of a cold store.
     #[arg(value_name = "SOURCE", required = true)]
     sources: Vec<PathBuf>,
@@ -83,6 +84,9 @@ pub(crate) struct ImportArgs {
     /// refused within the retention.
     #[arg(long, hide = true)]
     takeover: bool,
+    /// For the same import, which reads the head before the blocks: the part of each directory to read.
+    #[arg(long, hide = true)]
+    only: Option<DirectoryPart>,
     #[command(flatten)]
     blocks: blocks::BlocksArgs,
     #[command(flatten)]
@@ -91,6 +95,12 @@ pub(crate) struct ImportArgs {
     remote: remote::RemoteArgs,
     #[command(flatten)]
     cold: cold::ColdArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum DirectoryPart {
+    Blocks,
+    Head,
 }
 
 /// A successful response of the API.
@@ -170,6 +180,7 @@ impl Survey<'_> {
 
 enum Source {
     Blocks(blocks::Blocks),
+    Head(head::HeadSamples),
     Files(spill::Runs),
     Remote(remote::Remote),
     Cold(Box<cold::Cold>),
@@ -180,6 +191,7 @@ impl Source {
     fn days(&self) -> BTreeMap<i64, u64> {
         match self {
             Self::Blocks(blocks) => blocks.days(),
+            Self::Head(head) => head.days(),
             Self::Files(runs) => runs.days(),
             Self::Remote(remote) => remote.days(),
             Self::Cold(cold) => cold.days(),
@@ -190,13 +202,14 @@ impl Source {
     fn may_collide(&self, range: &TimeRange, labels: &LabelArgs) -> bool {
         match self {
             Self::Blocks(blocks) => blocks.may_collide(range, labels),
-            Self::Files(_) | Self::Remote(_) | Self::Cold(_) => !labels.is_empty(),
+            Self::Head(_) | Self::Files(_) | Self::Remote(_) | Self::Cold(_) => !labels.is_empty(),
         }
     }
 
     fn send_day(&self, day: i64, selected: &Selected<'_>, sender: &mut Sender<'_>) -> Result<(), TransferError> {
         match self {
             Self::Blocks(blocks) => blocks.send_day(day, selected, sender),
+            Self::Head(head) => head.send_day(day, sender),
             Self::Files(runs) => runs.send_day(day, sender),
             Self::Remote(remote) => remote.send_day(day, selected, sender),
             Self::Cold(cold) => cold.send_day(day, selected, sender),
@@ -287,7 +300,7 @@ fn import(args: &ImportArgs, runtime: &Runtime, progress: &Progress) -> Result<O
     Ok(Some(summary))
 }
 
-/// Recognizes the kind of each source. All directories become one source, and so do all files.
+/// Recognizes the kind of each source. All blocks become one source, and so do all files.
 fn open_sources(args: &ImportArgs, tmp_dir: &Path, runtime: &Runtime, survey: &mut Survey<'_>) -> Result<Vec<Source>, TransferError> {
     let (mut directories, mut files, mut urls) = (Vec::new(), Vec::new(), Vec::new());
     let mut stores = Vec::new();
@@ -300,13 +313,16 @@ fn open_sources(args: &ImportArgs, tmp_dir: &Path, runtime: &Runtime, survey: &m
             Some("-") => files.push(Path::new("/dev/stdin")),
             Some(text) if text.contains("://") => urls.push(transfer::parse_url(text)?),
             Some(text) if starts_with_address(text) && !path.exists() => return Err(TransferError::NoScheme { text: text.to_owned() }),
-            _ if path.metadata().map_err(io_error(path))?.is_dir() => directories.push(path.as_path()),
+            _ if path.metadata().map_err(io_error(path))?.is_dir() => directories.push((path.as_path(), discover::find(path)?)),
             _ => files.push(path),
         }
     }
     let mut sources = Vec::new();
-    if !directories.is_empty() {
+    if !directories.is_empty() && args.only != Some(DirectoryPart::Head) {
         sources.push(Source::Blocks(blocks::Blocks::open(&directories, &args.blocks, survey)?));
+    }
+    if args.only != Some(DirectoryPart::Blocks) {
+        sources.extend(head::read_all(&directories, &args.blocks, tmp_dir, survey)?.into_iter().map(Source::Head));
     }
     if !args.labels.block_labels.is_empty() && directories.len() < args.sources.len() {
         survey.progress.warn(format_args!("--block-label selects only among blocks, and does not apply to files and servers"));

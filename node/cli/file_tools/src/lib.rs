@@ -8,6 +8,7 @@ mod test_rules;
 mod transfer;
 
 pub use exchange::block::is_ulid;
+pub use prometheus_wal::Head;
 pub use transfer::{TrustArgs, credentials};
 
 use clap::{Args, Subcommand};
@@ -29,7 +30,7 @@ enum Command {
     CheckRules(check_rules::CheckRulesArgs),
     /// Run unit tests of rules, as `promtool test rules` does.
     TestRules(test_rules::TestRulesArgs),
-    /// Import history from TSDB blocks, text files, a cold store or a server's remote read.
+    /// Import history from TSDB blocks, a write-ahead log, text files, a cold store or a server's remote read.
     Import(Box<import::ImportArgs>),
     /// Export samples as TSDB blocks, OpenMetrics or JSON lines.
     Export(Box<export::ExportArgs>),

@@ -64,6 +64,8 @@ pub(crate) enum TransferError {
     Chunk { labels: Labels, source: ChunkError },
     #[error(transparent)]
     Block(#[from] BlockError),
+    #[error(transparent)]
+    Head(#[from] prometheus_wal::HeadError),
     #[error("{}: meta.json has the impossible time range from {min_time} to {max_time}", path.display())]
     BlockRange { path: PathBuf, min_time: i64, max_time: i64 },
     #[error("{}: the directory contains no TSDB blocks; {advice}", path.display())]

@@ -16,6 +16,7 @@ use db_client::{LocalNode, Messenger, Metadata, Peers};
 use notify::Notifier;
 use rule_definitions::RuleDefinitions;
 use std::sync::Arc;
+use tokio::sync::watch;
 
 /// The interfaces that this service uses, and its state on this node.
 #[derive(Debug)]
@@ -38,6 +39,8 @@ pub struct RulesHandle {
     pub(crate) notification_templates: FairShare,
     pub(crate) test_notifications: test_notification::Limiter,
     pub(crate) fallback_alerts: Reported,
+    /// Whether the rules that this node has taken over from a Prometheus wait for its recent samples.
+    pub(crate) are_rules_held: watch::Sender<bool>,
 }
 
 impl RulesHandle {
@@ -47,6 +50,7 @@ impl RulesHandle {
     where
         D: LocalNode + Metadata + Peers + Messenger + SampleWriter + Querier + UsageNotes + 'static,
     {
+        let are_rules_held = watch::Sender::new(db.config().replacement.is_some());
         let db = || Arc::clone(db);
         Self {
             local: db(),
@@ -66,7 +70,13 @@ impl RulesHandle {
             notification_templates: FairShare::for_cores(),
             test_notifications: test_notification::Limiter::default(),
             fallback_alerts: Reported::default(),
+            are_rules_held,
         }
+    }
+
+    /// Lets the rules of `prometheus.yml` run. Under `flotilla prometheus`, they wait for this call.
+    pub fn release_rules(&self) {
+        self.are_rules_held.send_replace(false);
     }
 
     /// The connector for all addresses that workspaces choose.

@@ -39,9 +39,10 @@ fn data_directory_with_overlap_expired_blocks_and_a_wal(tool: &Tool) {
     write_block(&data, &[(named("a"), floats(overlap.clone()))]);
     write_block(&data, &[(named("a"), floats(minutes(midnight(400), 0..7)))]);
     fs::create_dir_all(data.join("wal")).unwrap();
-    fs::write(data.join("wal/00000000"), "x").unwrap();
+    // A crash has cut the only record.
+    fs::write(data.join("wal/00000000"), [1, 0]).unwrap();
 
-    let warnings = ["in 1 of its blocks, samples from before", "retention of 150d", "only in the write-ahead log"];
+    let warnings = ["in 1 of its blocks, samples from before", "retention of 150d"];
     assert_eq!(tool.import(&["data", "--dry-run"]).expect(0, &warnings).stdout, "");
     let second_day = model::time::format_time(midnight(4));
     let one_day = tool.import(&["data", "--match=b", "--start", &second_day[..10], "--end", &second_day[..10]]);

@@ -220,18 +220,22 @@ fn logs_and_deeper_blocks_are_named(tool: &Tool, block: MakeBlock) {
     let t = midnight(3);
     let write = |directory: &str| {
         fs::create_dir_all(tool.path(directory)).unwrap();
-        fs::write(tool.path(directory).join("000001"), "more than a header").unwrap();
+        fs::write(tool.path(directory).join("000000"), "more than a header").unwrap();
     };
     let end = format_time(t + 2 * MINUTE_MS);
-    for (log, code_up_to_end) in [("wal", 0), ("chunks_head", 0), ("wbl", 3)] {
+    for (log, code_up_to_end) in [("wal", 0), ("chunks_head", 0), ("wbl", 1)] {
         block(tool, &format!("with-{log}/data"), &lines("w", t, 0..3));
         write(&format!("with-{log}/data/{log}"));
-        let run = tool.import(&[&format!("with-{log}")]).expect(3, &["only in the write-ahead log"]);
-        assert_eq!(run.summary()["leftBehind"][0]["start"], json!((log != "wbl").then(|| format_time(t + 2 * MINUTE_MS + 1))));
+        tool.import(&[&format!("with-{log}")]).expect(1, &[&format!("data/{log}/000000: the record at byte 0 is malformed")]);
+        assert_eq!(tool.import(&[&format!("with-{log}"), "--skip-damaged"]).expect(3, &[]).summary()["damagedParts"], 1);
         tool.import(&[&format!("with-{log}"), "--end", &end]).expect(code_up_to_end, &[]);
     }
-    write("young/wal");
-    tool.import(&["young"]).expect(3, &["young: samples are only in the write-ahead log"]);
+    ["young/a/wal", "young/b/wal"].into_iter().for_each(write);
+    tool.import(&["young"]).expect(3, &["young/a: samples are below the imported directory", "young/b: samples"]);
+    edit_meta(&block(tool, "receiver", &lines("w", t, 0..3)), |meta| meta["thanos"] = json!({"labels": {"site": "a"}}));
+    write("receiver/wal");
+    let run = tool.import(&["receiver"]).expect(3, &["lacks the external labels of the blocks"]);
+    assert_eq!(run.summary()["leftBehind"][0]["start"], format_time(t + 2 * MINUTE_MS + 1));
 
     block(tool, "nested", &lines("n", t, 0..3));
     block(tool, "nested/team-b", &lines("n", t + 5000, 0..3));

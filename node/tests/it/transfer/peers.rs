@@ -8,7 +8,7 @@ use proto::remote_read::histogram::{Count, ZeroCount};
 use proto::remote_read::{BucketSpan, Histogram, Label, QueryResult, TimeSeries};
 use std::fmt::Write;
 
-fn program(name: &str, tool: &Tool) -> Command {
+pub(super) fn program(name: &str, tool: &Tool) -> Command {
     let mut command = Command::new(crate::support::peers::program(name));
     command.current_dir(&tool.dir).env_clear().stdin(Stdio::null());
     command
@@ -27,21 +27,27 @@ fn dump(tool: &Tool, directory: &str) -> String {
 }
 
 /// A server that is killed at the end of the test.
-struct Peer {
-    _server: Server,
-    url: String,
+pub(super) struct Peer {
+    server: Server,
+    pub(super) url: String,
 }
 
 impl Peer {
-    async fn start(command: &mut Command, address_flag: &str) -> Self {
+    pub(super) async fn start(command: &mut Command, address_flag: &str) -> Self {
         let address = format!("127.0.0.1:{}", free_ports(1));
-        let peer = Self { _server: Server::spawn(command.arg(format!("{address_flag}={address}"))), url: format!("http://{address}") };
+        let peer = Self { server: Server::spawn(command.arg(format!("{address_flag}={address}"))), url: format!("http://{address}") };
         let is_ready = || async { http::client().get(format!("{}/-/ready", peer.url)).send().await.ok()?.error_for_status().ok() };
         eventually_async("the server is ready", is_ready).await;
         peer
     }
 
-    async fn post(&self, path: &str, body: Vec<u8>) -> String {
+    /// Stops a Prometheus, which then writes its head chunks.
+    pub(super) async fn quit(mut self) {
+        self.post("/-/quit", Vec::new()).await;
+        assert!(self.server.wait().unwrap().success());
+    }
+
+    pub(super) async fn post(&self, path: &str, body: Vec<u8>) -> String {
         let response = http::client().post(format!("{}{path}", self.url)).body(body).send().await.unwrap();
         let (status, text) = (response.status(), response.text().await.unwrap());
         assert!(status.is_success(), "{path}: {status} {text}");
@@ -106,7 +112,7 @@ async fn blocks_and_text_survive_round_trips_with_promtool_and_victoriametrics()
 }
 
 /// A remote write request with floats and three kinds of native histogram, over 150 seconds.
-fn write_request(start_ms: i64) -> Vec<u8> {
+pub(super) fn write_request(start_ms: i64) -> Vec<u8> {
     let steps = || (0..150u32).map(move |step| (start_ms + i64::from(step) * 1000, step));
     let series =
         |name: &str| TimeSeries { labels: vec![Label { name: "__name__".to_owned(), value: name.to_owned() }], ..TimeSeries::default() };
@@ -170,7 +176,7 @@ async fn snapshot_and_remote_read_of_prometheus_keep_native_histograms_and_delet
     prometheus.post("/api/v1/write", write_request(now_ms() - 5 * MINUTE_MS)).await;
     let (start, end) = (midnight(3) / 1000 - 600, midnight(3) / 1000 + 599);
     prometheus.post(&format!("/api/v1/admin/tsdb/delete_series?match[]=a_total&start={start}&end={end}"), Vec::new()).await;
-    tool.import(&["data", "--dry-run"]).expect(0, &["only in the write-ahead log"]);
+    tool.import(&["data", "--dry-run"]).expect(0, &["a write-ahead log with 600 samples"]);
 
     let reply: Value = serde_json::from_str(&prometheus.post("/api/v1/admin/tsdb/snapshot", Vec::new()).await).unwrap();
     let snapshot = format!("data/snapshots/{}", reply["data"]["name"].as_str().unwrap());

@@ -11,6 +11,7 @@ use indicatif::HumanCount;
 use model::Labels;
 use model::time::format_time;
 
+use super::discover::Found;
 use super::labels::{HA_REPLICA, is_usual_replica};
 use super::sender::BlockSeries;
 use super::skipped::{self, Skipped, external_labels};
@@ -26,7 +27,7 @@ const BLOCK_DURATION_MS_MAX: i64 = 100 * 366 * DAY_MS;
 pub(super) struct BlocksArgs {
     /// Do not add the external labels of Thanos and Mimir blocks to their series.
     #[arg(long)]
-    no_external_labels: bool,
+    pub(super) no_external_labels: bool,
 }
 
 #[derive(Debug)]
@@ -52,12 +53,11 @@ pub(super) struct Blocks {
 }
 
 impl Blocks {
-    pub(super) fn open(directories: &[&Path], args: &BlocksArgs, survey: &mut Survey<'_>) -> Result<Self, TransferError> {
+    pub(super) fn open(directories: &[(&Path, Found)], args: &BlocksArgs, survey: &mut Survey<'_>) -> Result<Self, TransferError> {
         let mut blocks = Self { groups: BTreeMap::new(), adds_external_labels: !args.no_external_labels, varying: BTreeSet::new() };
         let (mut seen, mut imported, mut skipped) = (BTreeSet::new(), Vec::new(), Vec::new());
         args.hash(&mut survey.fingerprint);
-        for directory in directories {
-            let found = discover::find(directory)?;
+        for (directory, found) in directories {
             let mut metas = Vec::new();
             for path in &found.blocks {
                 match read_meta(path, &mut skipped, survey) {
@@ -65,17 +65,15 @@ impl Blocks {
                     Err(error) => survey.damaged(error)?,
                 }
             }
-            for log in &found.logs {
-                let own = metas.iter().filter(|(path, _)| path.starts_with(&log.directory));
-                skipped::report_log(log, own.map(|(_, meta)| meta.max_time).max(), survey);
-            }
             for path in &found.unreadable {
                 survey.leave_behind(path.display().to_string(), Cause::Unreadable, &(i64::MIN..=i64::MAX));
             }
             let deeper = |path: &PathBuf| Some(Skipped { meta: Meta::read(path).ok()?, path: path.clone(), cause: Cause::Subdirectory });
             skipped.extend(found.deeper.iter().filter_map(deeper));
             metas.retain(|(path, _)| seen.insert(path.canonicalize().unwrap_or_else(|_| (*path).clone())));
-            select(directory, &mut metas, survey);
+            if !found.blocks.is_empty() {
+                select(directory, &mut metas, survey);
+            }
             metas.iter().for_each(|(path, meta)| blocks.add(path, meta, survey));
             imported.extend(metas.into_iter().map(|(_, meta)| meta));
         }

@@ -1,17 +1,15 @@
-//! Finds the blocks in a data directory, a snapshot or a copy of a bucket.
+//! Finds the blocks and the write-ahead log in a data directory, a snapshot or a copy of a bucket.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use exchange::block::is_ulid;
+use prometheus_wal::Head;
 
 use crate::transfer::{TransferError, io_error};
 
 /// Levels of directories above the blocks that are searched, as in `data/snapshots/NAME/BLOCK`.
 const DEPTH_MAX: usize = 3;
-
-/// Bytes of the header of a file of head chunks.
-const HEAD_CHUNKS_HEADER_BYTES: u64 = 8;
 
 /// What a directory holds.
 #[derive(Debug, Default)]
@@ -22,15 +20,8 @@ pub(super) struct Found {
     pub(super) deeper: Vec<PathBuf>,
     /// Directories below that one that cannot be listed.
     pub(super) unreadable: Vec<PathBuf>,
-    pub(super) logs: Vec<Log>,
-}
-
-/// A directory with samples in a write-ahead log or in head chunks.
-#[derive(Debug)]
-pub(super) struct Log {
-    pub(super) directory: PathBuf,
-    /// Such samples can be older than the end of the blocks.
-    pub(super) has_out_of_order_samples: bool,
+    /// The directories with a write-ahead log or head chunks.
+    pub(super) heads: Vec<PathBuf>,
 }
 
 /// Finds `directory` if it is a block, or else the blocks in it or in exactly one directory below it.
@@ -41,7 +32,7 @@ pub(super) fn find(directory: &Path) -> Result<Found, TransferError> {
     } else {
         found.search(directory, DEPTH_MAX, false)?;
     }
-    if found.blocks.is_empty() && found.logs.is_empty() {
+    if found.blocks.is_empty() && found.heads.is_empty() {
         let is_victoria_metrics = ["indexdb", "data/indexdb", "data/small"].iter().any(|name| directory.join(name).exists());
         let advice = if is_victoria_metrics {
             "it looks like the storage of VictoriaMetrics, so export JSON lines from the running server"
@@ -56,6 +47,14 @@ pub(super) fn find(directory: &Path) -> Result<Found, TransferError> {
 }
 
 impl Found {
+    /// Returns the directory whose head continues the blocks. Without blocks, that is the one above all others.
+    pub(super) fn own_head(&self) -> Option<&PathBuf> {
+        match self.blocks.first() {
+            Some(block) => self.heads.iter().find(|directory| block.parent() == Some(directory.as_path())),
+            None => self.heads.first().filter(|first| self.heads.iter().all(|other| other.starts_with(first))),
+        }
+    }
+
     fn search(&mut self, directory: &Path, depth: usize, is_below_blocks: bool) -> Result<(), TransferError> {
         let entries = fs::read_dir(directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>, _>>());
         if is_below_blocks && entries.is_err() {
@@ -68,7 +67,7 @@ impl Found {
         children.sort();
         let (blocks, mut others): (Vec<_>, Vec<_>) =
             children.into_iter().partition(|child| is_ulid(name(child)) || child.join("meta.json").exists());
-        self.logs.extend(log(directory));
+        self.heads.extend((!Head::list(directory).is_empty()).then(|| directory.to_owned()));
         let has_blocks = !blocks.is_empty();
         if is_below_blocks {
             self.deeper.extend(blocks);
@@ -86,16 +85,6 @@ impl Found {
 
 fn name(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
-}
-
-fn log(directory: &Path) -> Option<Log> {
-    let has_more_than = |name: &str, bytes: u64| {
-        let mut files = fs::read_dir(directory.join(name)).into_iter().flatten().flatten();
-        files.any(|file| file.metadata().is_ok_and(|metadata| metadata.len() > bytes))
-    };
-    let has_out_of_order_samples = has_more_than("wbl", 0);
-    (has_out_of_order_samples || has_more_than("wal", 0) || has_more_than("chunks_head", HEAD_CHUNKS_HEADER_BYTES))
-        .then(|| Log { directory: directory.to_owned(), has_out_of_order_samples })
 }
 
 /// Whether Thanos or Mimir has marked the block for deletion. Mimir also keeps its marks in one directory per tenant.

@@ -1,4 +1,4 @@
-//! Finds the time ranges that only skipped blocks and write-ahead logs hold.
+//! Finds the time ranges that only skipped blocks hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -7,7 +7,6 @@ use exchange::block::Meta;
 use model::Labels;
 
 use super::Survey;
-use super::discover::Log;
 use super::summary::Cause;
 use crate::transfer::TimeRange;
 
@@ -56,12 +55,6 @@ pub(super) fn report_blocks(skipped: &[Skipped], imported: &[Meta], survey: &mut
         let source = if labels.is_empty() { directory.display().to_string() } else { format!("{} {labels}", directory.display()) };
         union(ranges).into_iter().for_each(|range| survey.leave_behind(source.clone(), cause, &range));
     }
-}
-
-/// Reports the samples that Prometheus has not written to a block yet. `blocks_end_ms` is exclusive.
-pub(super) fn report_log(log: &Log, blocks_end_ms: Option<i64>, survey: &mut Survey<'_>) {
-    let start_ms = blocks_end_ms.filter(|_| !log.has_out_of_order_samples).unwrap_or(i64::MIN);
-    survey.leave_behind(log.directory.display().to_string(), Cause::WriteAheadLog, &(start_ms..=i64::MAX));
 }
 
 /// Returns the same times as sorted ranges with gaps between them.

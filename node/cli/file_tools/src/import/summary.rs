@@ -61,6 +61,7 @@ pub(super) enum Cause {
     Subdirectory,
     Unreadable,
     WriteAheadLog,
+    UnknownSeries,
     Retention,
     MissingInSource,
     MissingEof,
@@ -95,12 +96,13 @@ impl fmt::Display for LeftBehind {
         let cause = match self.cause {
             Cause::Downsampled => "exist only downsampled, and only raw samples can be imported",
             Cause::MarkedForDeletion => "are only in blocks that are marked for deletion; remove the marks from your copy to include them",
-            Cause::Subdirectory => "are in blocks below the imported directory; name this directory to include them",
+            Cause::Subdirectory => "are below the imported directory; name this directory to include them",
             Cause::Unreadable => "may be in this directory, which cannot be read",
             Cause::WriteAheadLog => {
-                "are only in the write-ahead log (WAL) and the head chunks; import a snapshot or the URL of the running Prometheus to \
-                 include them"
+                "are only in the write-ahead log (WAL), which lacks the external labels of the blocks; to include them, import this \
+                 directory with --no-external-labels, and give those labels with --label"
             }
+            Cause::UnknownSeries => "belong in part to series whose labels the write-ahead log (WAL) does not have",
             Cause::Retention => "are older than the workspace's retention",
             Cause::MissingInSource => "are incomplete, as the source server reports",
             Cause::MissingEof => "may be missing: OpenMetrics ends with # EOF and this file does not, so it looks cut off",

@@ -3,6 +3,7 @@
 mod namesakes;
 mod recovery;
 mod retire;
+mod takeover;
 
 use super::commit::commit;
 use super::executor::{RuleResult, Task, TaskResult};
@@ -90,6 +91,7 @@ impl Driver {
 
     /// Runs until the group has been removed.
     pub(super) async fn run(mut self) {
+        self.await_import().await;
         let mut backoff = BACKOFF.first();
         loop {
             let Order { revision, assignment } = self.orders.borrow_and_update().clone();

@@ -1,0 +1,27 @@
+//! What a driver does differently on a node that has taken the place of a Prometheus.
+
+use super::Driver;
+use crate::evaluator::status::Progress;
+use base::config::Replacement;
+
+const IMPORTING: &str = "the write-ahead log of Prometheus is being imported";
+
+impl Driver {
+    /// Returns what `flotilla prometheus` asks for, if the group is in the workspace of its `prometheus.yml`.
+    fn replacement(&self) -> Option<&Replacement> {
+        let config = self.node.local.config();
+        config.replacement.as_ref().filter(|_| config.scrape.workspace == self.leader.workspace())
+    }
+
+    /// Waits until the recent samples of Prometheus are stored. Without them, rules would record wrong values and page falsely.
+    pub(super) async fn await_import(&self) {
+        let mut is_held = self.node.are_rules_held.subscribe();
+        if self.replacement().is_none() || !*is_held.borrow() {
+            return;
+        }
+        self.report(|progress| Progress { wait_reason: Some(IMPORTING.to_owned()), ..progress.clone() });
+        // The sender lives as long as the handle that this driver holds.
+        let _ = is_held.wait_for(|is_held| !is_held).await;
+        self.report(|progress| Progress { wait_reason: None, ..progress.clone() });
+    }
+}
