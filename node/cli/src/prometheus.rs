@@ -7,7 +7,7 @@ mod tests;
 use crate::args::ServeArgs;
 use crate::help::is_listed;
 use base::config::settings::{self as s, Setting};
-use base::config::{Changes, QueryFeatures, Replacement};
+use base::config::{AlertRestore, Changes, QueryFeatures, Replacement};
 use clap::{Args, FromArgMatches};
 use meta::retention::{DAY_MS, RETENTION_DAYS_MAX};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,9 +20,9 @@ const SWITCHES: &str = "web.enable-admin-api web.enable-lifecycle web.enable-rem
     alertmanager.drain-notification-queue-on-shutdown scrape.adjust-timestamps";
 /// The flags with a value that are translated here. The others with a meaning are settings of `serve` too.
 const TRANSLATED: &str = "config.file storage.tsdb.path storage.tsdb.retention storage.tsdb.retention.time web.config.file \
-    web.external-url web.route-prefix";
+    web.external-url web.route-prefix rules.alert.for-outage-tolerance rules.alert.for-grace-period";
 /// How the names of the flags without an effect begin.
-const WITHOUT_EFFECT: &str = "alertmanager. auto-gomemlimit. config.auto-reload- rules.alert.for- rules.max-concurrent-evals \
+const WITHOUT_EFFECT: &str = "alertmanager. auto-gomemlimit. config.auto-reload- rules.max-concurrent-evals \
     scrape.discovery-reload-interval scrape.name-escaping-scheme scrape.timestamp-tolerance storage.agent. storage.remote. storage.tsdb. \
     web.console. web.local-assets web.max- web.page-title web.read-timeout web.remote-write-receiver. web.search. web.user-assets";
 /// The features of Prometheus that are always on.
@@ -129,6 +129,18 @@ impl Sorted {
         Ok(ms.filter(|ms| *ms > 0).map(|ms| ((ms - 1) / DAY_MS + 1).min(RETENTION_DAYS_MAX) * DAY_MS))
     }
 
+    fn alert_restore(&self) -> Result<AlertRestore, FlagError> {
+        let duration_ms = |flag: &str, default_ms| {
+            let invalid = |_| FlagError::Value { flag: flag.to_owned(), expected: "a duration, such as 10m" };
+            self.value(flag).map_or(Ok(default_ms), model::time::parse_duration).map_err(invalid)
+        };
+        let default = AlertRestore::default();
+        Ok(AlertRestore {
+            outage_tolerance_ms: duration_ms("rules.alert.for-outage-tolerance", default.outage_tolerance_ms)?,
+            grace_period_ms: duration_ms("rules.alert.for-grace-period", default.grace_period_ms)?,
+        })
+    }
+
     /// As in Prometheus, the default is the path of the external URL.
     fn route_prefix(&self) -> String {
         let url = self.value("web.external-url").unwrap_or_default();
@@ -206,6 +218,12 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
             s::STORAGE_RETENTION.default
         ));
     }
-    let replacement = Replacement { tsdb_path, retention_ms, route_prefix: sorted.route_prefix(), changes: (!has_auth).then_some(changes) };
+    let replacement = Replacement {
+        tsdb_path,
+        retention_ms,
+        route_prefix: sorted.route_prefix(),
+        changes: (!has_auth).then_some(changes),
+        alert_restore: sorted.alert_restore()?,
+    };
     Ok(Translation { serve, replacement, warnings })
 }

@@ -1,5 +1,7 @@
 //! `flotilla prometheus`, and what `--prometheus-compat` changes.
 
+mod swap;
+
 use crate::support::scrape::{flag, json_of, write};
 use crate::support::{Caller, DAY_MS, Node, Single, ctl, eventually, files, flotilla, free_ports, get, now_ms, request, run, series};
 use serde_json::{Value, json};

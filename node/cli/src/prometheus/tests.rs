@@ -24,7 +24,7 @@ fn flags_keep_their_meaning_and_those_without_effect_are_named_once() {
     let line = "--config.file /etc/p.yml --storage.tsdb.path=/p --storage.tsdb.retention.time=200h --web.console.templates /c \
                 --web.console.templates=/d --web.enable-lifecycle --no-web.enable-admin-api --storage.tsdb.no-lockfile --query.timeout 9s \
                 --enable-feature=remote-write-receiver,native-histograms --enable-feature exemplar-storage,old-ui \
-                --web.external-url=https://h/prom/";
+                --web.external-url=https://h/prom/ --rules.alert.for-outage-tolerance=2h";
     for setting in
         ["config-file=/etc/p.yml", "data=/p/flotilla", "retention=9d", "timeout=9s", "feature=native-histograms ", "url=https://h/"]
     {
@@ -32,9 +32,10 @@ fn flags_keep_their_meaning_and_those_without_effect_are_named_once() {
     }
     let Translation { replacement, warnings, .. } = translated(line).unwrap();
     let changes = Some(Changes { remote_write: true, otlp: false, reload: true });
+    let alert_restore = AlertRestore { outage_tolerance_ms: 7_200_000, grace_period_ms: 600_000 };
     assert_eq!(
         replacement,
-        Replacement { tsdb_path: "/p".into(), retention_ms: Some(9 * DAY_MS), route_prefix: "/prom".to_owned(), changes }
+        Replacement { tsdb_path: "/p".into(), retention_ms: Some(9 * DAY_MS), route_prefix: "/prom".to_owned(), changes, alert_restore }
     );
     assert_eq!(warnings, ["these flags have no effect: --web.console.templates, --storage.tsdb.no-lockfile, --enable-feature=old-ui"]);
     assert_eq!(translated("--web.external-url=/prom/ --web.route-prefix=/").unwrap().replacement.route_prefix, "");

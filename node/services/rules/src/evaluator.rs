@@ -10,6 +10,7 @@
 //! | `orphans` | the leader | The alerts of rules that have moved or were removed |
 //! | `outage` | the leader | Which slots wait for their samples after an outage, and which rules are skipped |
 //! | `executor`, `queries`, `writer`, `stale` | any node | The evaluation of one slot |
+//! | `restore` | any node | The alerts of a Prometheus that was replaced |
 //! | [`backfill`] | any node | The evaluation of past slots |
 //! | [`status`], `external` | the leader | The health and alerts of rules; sending to external Alertmanagers |
 
@@ -22,6 +23,7 @@ pub(crate) mod external;
 mod orphans;
 pub(crate) mod outage;
 mod queries;
+mod restore;
 mod scheduler;
 mod slots;
 mod sources;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 /// The flags of Prometheus that no setting stands for.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Replacement {
-    /// `--storage.tsdb.path`, whose blocks are imported.
+    /// `--storage.tsdb.path`, whose samples are imported.
     pub tsdb_path: PathBuf,
     /// The retention that the workspace gets at each start, if one is configured.
     pub retention_ms: Option<i64>,
@@ -13,6 +13,24 @@ pub struct Replacement {
     pub route_prefix: String,
     /// What clients may change. `None` leaves that to access control, or to the decision to run without it.
     pub changes: Option<Changes>,
+    /// How the alerts of Prometheus are continued.
+    pub alert_restore: AlertRestore,
+}
+
+/// How alerts are restored from `ALERTS_FOR_STATE`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AlertRestore {
+    /// `--rules.alert.for-outage-tolerance`.
+    pub outage_tolerance_ms: i64,
+    /// `--rules.alert.for-grace-period`.
+    pub grace_period_ms: i64,
+}
+
+impl Default for AlertRestore {
+    /// The defaults of Prometheus.
+    fn default() -> Self {
+        Self { outage_tolerance_ms: 3_600_000, grace_period_ms: 600_000 }
+    }
 }
 
 /// The requests other than reads that Prometheus has, each behind a flag.

@@ -58,6 +58,8 @@ pub(super) struct Driver {
     /// The definition whose keys the stored alerts have.
     aligned: Option<Arc<Group>>,
     overruns: u32,
+    /// How many slots this driver has committed.
+    committed_slots: u64,
     /// When the evaluation of the current slot was first attempted.
     attempted_ms: Option<Timestamp>,
     sent: Sent,
@@ -82,6 +84,7 @@ impl Driver {
             committed_version: None,
             aligned: None,
             overruns: 0,
+            committed_slots: 0,
             attempted_ms: None,
             sent,
             held: Sent::default(),
@@ -179,6 +182,7 @@ impl Driver {
             leader.evaluator().recovery.note_replay();
         }
         self.commit(revision, sequence, slot, edits).await?;
+        self.committed_slots += 1;
         self.note_delay(took).await;
         if self.committed_version != Some(assignment.version) {
             // An evaluation of the previous version may have added alerts after the edit.
@@ -233,6 +237,7 @@ impl Driver {
             retired,
             skipped: BTreeSet::new(),
             has_gaps: false,
+            restoration: self.restoration(),
             alerts: self.read(|state| state.rules.iter().map(|(key, rule)| (*key, rule.alerts.clone())).collect()).unwrap_or_default(),
             alerts_room_bytes: ALERTS_BYTES_MAX.saturating_sub(self.leader.read(|state| state.evaluator.alerts_bytes)),
             external_url: self.node.local.config().external_url(),

@@ -1,6 +1,7 @@
 //! Evaluates one slot of one rule group, on any node.
 
 use super::queries::{Failure, Querier};
+use super::restore::Restoration;
 use super::stale::{SLOTS_READ, Tracker, read_live_series};
 use super::state::{Cursor, GroupId, SharedAlerts, bytes_around};
 use super::status::RuleStats;
@@ -53,6 +54,9 @@ pub struct Task {
     /// Whether rules have skipped recent slots.
     #[serde(default)]
     pub(super) has_gaps: bool,
+    /// Set for the first slots on a node that has replaced a Prometheus.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) restoration: Option<Restoration>,
     /// By rule key.
     pub(super) alerts: BTreeMap<u64, SharedAlerts>,
     /// By how much the alerts may grow.
@@ -215,13 +219,39 @@ impl Run<'_> {
         if samples.is_empty() && alerts.is_empty() {
             return Ok(Vec::new());
         }
-        let outcome = self.transition(index, &alerts, samples.into(), *query_time, &mut result.stats).await?;
+        let outcome = self.restoring_transition(index, &alerts, samples.into(), *query_time, &mut result.stats).await?;
         if let Some(error) = outcome.error.as_ref().filter(|_| outcome.changes.is_empty()) {
             return Err(Failure::rule(error));
         }
         self.reserve(&alerts, &outcome.changes)?;
         (result.changes, result.stats.error) = (outcome.changes, outcome.error.map(|error| error.to_string()));
         Ok(outcome.samples)
+    }
+
+    /// Computes the changes of a rule's alerts, and again if some of the new ones continue those of Prometheus.
+    async fn restoring_transition(
+        &self,
+        index: usize,
+        alerts: &Arc<RuleState>,
+        samples: Arc<[Sample]>,
+        query_time: Duration,
+        stats: &mut RuleStats,
+    ) -> Result<Outcome, Failure> {
+        let outcome = self.transition(index, alerts, Arc::clone(&samples), query_time, stats).await?;
+        let Some(restoration) = self.task.restoration else { return Ok(outcome) };
+        let rule = &self.group.definition.rules[index];
+        let restored = restoration.alerts(self.node, &self.workspace.record, rule, self.task.slot, &outcome.changes).await?;
+        if restored.is_empty() {
+            return Ok(outcome);
+        }
+        let mut changes: Vec<Change> = restored.into_iter().map(Change::Put).collect();
+        let mut continued = RuleState::clone(alerts);
+        for change in &changes {
+            continued.apply(change.clone());
+        }
+        let mut outcome = self.transition(index, &Arc::new(continued), samples, query_time, stats).await?;
+        changes.append(&mut outcome.changes);
+        Ok(Outcome { changes, ..outcome })
     }
 
     /// Computes the changes of a rule's alerts. The queries of labels run first, so that those of annotations cannot crowd them out.
