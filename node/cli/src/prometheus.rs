@@ -7,7 +7,7 @@ mod tests;
 use crate::args::ServeArgs;
 use crate::help::is_listed;
 use base::config::settings::{self as s, Setting};
-use base::config::{AlertRestore, Changes, QueryFeatures, Replacement};
+use base::config::{AlertRestore, Changes, Machine, QueryFeatures, Replacement};
 use clap::{Args, FromArgMatches};
 use meta::retention::{DAY_MS, RETENTION_DAYS_MAX};
 use std::collections::{BTreeMap, BTreeSet};
@@ -223,6 +223,7 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
         retention_ms,
         route_prefix: sorted.route_prefix(),
         changes: (!has_auth).then_some(changes),
+        host_name: Machine::read().host_name,
         alert_restore: sorted.alert_restore()?,
     };
     Ok(Translation { serve, replacement, warnings })

@@ -32,10 +32,18 @@ fn flags_keep_their_meaning_and_those_without_effect_are_named_once() {
     }
     let Translation { replacement, warnings, .. } = translated(line).unwrap();
     let changes = Some(Changes { remote_write: true, otlp: false, reload: true });
+    let host_name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap().trim().to_owned();
     let alert_restore = AlertRestore { outage_tolerance_ms: 7_200_000, grace_period_ms: 600_000 };
     assert_eq!(
         replacement,
-        Replacement { tsdb_path: "/p".into(), retention_ms: Some(9 * DAY_MS), route_prefix: "/prom".to_owned(), changes, alert_restore }
+        Replacement {
+            tsdb_path: "/p".into(),
+            retention_ms: Some(9 * DAY_MS),
+            route_prefix: "/prom".to_owned(),
+            changes,
+            host_name,
+            alert_restore
+        }
     );
     assert_eq!(warnings, ["these flags have no effect: --web.console.templates, --storage.tsdb.no-lockfile, --enable-feature=old-ui"]);
     assert_eq!(translated("--web.external-url=/prom/ --web.route-prefix=/").unwrap().replacement.route_prefix, "");

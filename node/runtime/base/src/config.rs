@@ -230,12 +230,13 @@ pub struct AwsConfig {
 
 impl Config {
     /// Where users reach the cluster, without a slash at the end. By default that is this node's HTTP address, with the advertised
-    /// host in place of a wildcard.
+    /// host in place of a wildcard. In the place of a Prometheus it is the host name, since a single node advertises loopback.
     #[must_use]
     pub fn external_url(&self) -> String {
         let scheme = if self.web.tls.mode == TlsMode::Required { "https" } else { "http" };
         let listen = &self.web.listen_address;
-        let host = if listen.is_wildcard() { self.rpc.advertise_address.host() } else { listen.host() };
+        let own_host = self.replacement.as_ref().map_or(self.rpc.advertise_address.host(), |replacement| &replacement.host_name);
+        let host = if listen.is_wildcard() { own_host } else { listen.host() };
         self.web.external_url.clone().unwrap_or_else(|| format!("{scheme}://{}", Address::new(host, listen.port())))
     }
 }

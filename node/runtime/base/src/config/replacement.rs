@@ -13,6 +13,8 @@ pub struct Replacement {
     pub route_prefix: String,
     /// What clients may change. `None` leaves that to access control, or to the decision to run without it.
     pub changes: Option<Changes>,
+    /// The host name of the machine, for links.
+    pub host_name: String,
     /// How the alerts of Prometheus are continued.
     pub alert_restore: AlertRestore,
 }

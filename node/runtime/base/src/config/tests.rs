@@ -137,6 +137,15 @@ fn links_name_the_advertised_host_in_place_of_a_wildcard() {
 }
 
 #[test]
+fn in_the_place_of_a_prometheus_links_name_the_host() {
+    let replacement = Some(Replacement { host_name: "monitor-1".to_owned(), ..Replacement::default() });
+    let url = |flags: &[&str]| Config { replacement: replacement.clone(), ..Given { flags, ..Given::default() }.config() }.external_url();
+    assert_eq!(url(&["--web.listen-address=:9090"]), "http://monitor-1:9090");
+    assert_eq!(url(&["--web.listen-address=127.0.0.2:80"]), "http://127.0.0.2:80");
+    assert_eq!(url(&["--web.listen-address=:80", "--web.external-url=https://b.example/x"]), "https://b.example/x");
+}
+
+#[test]
 fn query_memory_follows_storage_memory_and_fits_the_machine() {
     let query_mib = |flags: &[&str]| Given { yaml: "", env: &[], flags }.config().query.memory_bytes >> 20;
     assert_eq!(query_mib(&["--storage.memory=512MiB"]), 1152);
