@@ -218,9 +218,14 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
             s::STORAGE_RETENTION.default
         ));
     }
+    let window_ms = files::out_of_order_window_ms(&config_file)?;
+    if window_ms > Some(DAY_MS) {
+        warnings.push("out_of_order_time_window is limited to 1d".to_owned());
+    }
     let replacement = Replacement {
         tsdb_path,
         retention_ms,
+        out_of_order_window_ms: window_ms.map(|ms| ms.min(DAY_MS)),
         route_prefix: sorted.route_prefix(),
         changes: (!has_auth).then_some(changes),
         host_name: Machine::read().host_name,

@@ -1,4 +1,4 @@
-//! Takes over from a Prometheus: applies its retention, and imports its data directory without changing it.
+//! Takes over from a Prometheus: applies its retention and out-of-order window, and imports its data directory without changing it.
 //!
 //! The head, which is in the write-ahead log, comes first, and the rules of the workspace wait for it. The blocks follow.
 //! `flotilla tool import` does the import in a child process, through a listener on the loopback interface that exists only meanwhile.
@@ -36,9 +36,9 @@ const PAUSE: Duration = Duration::from_millis(250);
 enum TakeoverError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("the retention was not applied: {0}")]
+    #[error("the storage settings were not applied: {0}")]
     Meta(#[from] MetaError),
-    #[error("the retention was not applied: {reason}")]
+    #[error("the storage settings were not applied: {reason}")]
     Refused { reason: String },
     #[error("the import has ended with {status}")]
     Import { status: ExitStatus },
@@ -80,9 +80,20 @@ async fn take_over(node: &Arc<ApiHandle>, shared: Shared, replacement: &Replacem
             None => tokio::time::sleep(PAUSE).await,
         }
     };
-    let retention_ms = replacement.retention_ms.unwrap_or(workspace.record.limits.retention_ms);
-    if retention_ms != workspace.record.limits.retention_ms {
-        set_retention(node, id, retention_ms, now_ms).await?;
+    let limits = &workspace.record.limits;
+    let retention_ms = replacement.retention_ms.unwrap_or(limits.retention_ms);
+    // The node's own scrapes can arrive out of order after an outage, so the file only extends the default window.
+    let default_window_ms = model::time::millis(node.cluster().config().limits.out_of_order_window);
+    let window_ms = replacement.out_of_order_window_ms.map_or(limits.out_of_order_window_ms, |ms| ms.max(default_window_ms));
+    if retention_ms != limits.retention_ms || window_ms != limits.out_of_order_window_ms {
+        let command = ServiceCommand::Configure {
+            retention_ms: Some(retention_ms),
+            out_of_order_window_ms: Some(window_ms),
+            late_window_ms: None,
+            rule_query_offset_s: None,
+            label_set_limits: None,
+        };
+        configure(node, id, command, now_ms).await?;
     }
     imported.set_retention(retention_ms);
     let due: Vec<_> = [DirectoryPart::Head, DirectoryPart::Blocks].into_iter().filter(|part| imported.is_due(*part)).collect();
@@ -102,14 +113,7 @@ async fn take_over(node: &Arc<ApiHandle>, shared: Shared, replacement: &Replacem
     if imported.has_loss() { Err(TakeoverError::Incomplete { record: imported.into_path() }) } else { Ok(()) }
 }
 
-async fn set_retention(node: &ApiHandle, id: &str, retention_ms: i64, now_ms: i64) -> Result<(), TakeoverError> {
-    let command = ServiceCommand::Configure {
-        retention_ms: Some(retention_ms),
-        out_of_order_window_ms: None,
-        late_window_ms: None,
-        rule_query_offset_s: None,
-        label_set_limits: None,
-    };
+async fn configure(node: &ApiHandle, id: &str, command: ServiceCommand, now_ms: i64) -> Result<(), TakeoverError> {
     match propose(node.cluster(), MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms }).await? {
         MetaResponse::Conflict { reason, .. } | MetaResponse::Full { reason, .. } => Err(TakeoverError::Refused { reason }),
         _ => Ok(()),

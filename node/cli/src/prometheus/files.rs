@@ -14,19 +14,27 @@ fn read(path: &Path) -> Result<Node, String> {
     yaml::parse(&bytes, Dialect::Standard).map(|document| document.root).map_err(|error| error.to_string())
 }
 
-/// Returns a key of `storage.tsdb.retention` in `prometheus.yml`. The node reports a file that cannot be read.
-fn retention_key(config_file: &Path, key: &str) -> Option<String> {
+/// Returns a value below `storage.tsdb` in `prometheus.yml`. The node reports a file that cannot be read.
+fn tsdb_value(config_file: &Path, keys: &[&str]) -> Option<String> {
     let root = read(config_file).ok()?;
-    let value = ["storage", "tsdb", "retention", key].into_iter().try_fold(&root, Node::get)?;
+    let value = ["storage", "tsdb"].iter().chain(keys).copied().try_fold(&root, Node::get)?;
     value.as_text().filter(|text| !text.is_empty()).map(str::to_owned)
 }
 
 pub(super) fn retention(config_file: &Path) -> Option<String> {
-    retention_key(config_file, "time")
+    tsdb_value(config_file, &["retention", "time"])
 }
 
 pub(super) fn has_size_limit(config_file: &Path) -> bool {
-    retention_key(config_file, "size").is_some()
+    tsdb_value(config_file, &["retention", "size"]).is_some()
+}
+
+pub(super) fn out_of_order_window_ms(config_file: &Path) -> Result<Option<i64>, FlagError> {
+    let expected = "a duration in storage.tsdb.out_of_order_time_window, such as 30m";
+    let text = tsdb_value(config_file, &["out_of_order_time_window"]);
+    text.map(|text| model::time::parse_duration(&text))
+        .transpose()
+        .map_err(|_| FlagError::Value { flag: "config.file".to_owned(), expected })
 }
 
 /// Returns the TLS settings of a web configuration, and adds its [`TUNING`] keys to `ignored`. Any other protection is refused, because the node would run without it.

@@ -39,6 +39,7 @@ fn flags_keep_their_meaning_and_those_without_effect_are_named_once() {
         Replacement {
             tsdb_path: "/p".into(),
             retention_ms: Some(9 * DAY_MS),
+            out_of_order_window_ms: None,
             route_prefix: "/prom".to_owned(),
             changes,
             host_name,
@@ -75,4 +76,10 @@ fn what_would_lose_samples_or_protection_is_refused() {
     assert!(tls.contains(&format!("--web.tls-cert-file={}/c --web.tls-key-file=/k --web.tls=required", dir.path().display())), "{tls}");
     let line = with_file("config.file", "storage: {tsdb: {retention: {time: 1y}}}") + " --storage.tsdb.retention.time=1d";
     assert_eq!(translated(&line).unwrap().replacement.retention_ms, Some(365 * DAY_MS));
+    let with_window = |text: &str| with_file("config.file", &format!("storage: {{tsdb: {{out_of_order_time_window: {text}}}}}"));
+    for (text, window_ms, warnings) in [("0", 0, 0), ("2h", 7_200_000, 0), ("1w", DAY_MS, 1)] {
+        let translation = translated(&with_window(text)).unwrap();
+        assert_eq!((translation.replacement.out_of_order_window_ms, translation.warnings.len()), (Some(window_ms), warnings));
+    }
+    assert!(error(&with_window("soon")).contains("out_of_order_time_window"));
 }

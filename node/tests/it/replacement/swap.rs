@@ -72,7 +72,7 @@ async fn rules_see_the_write_ahead_log_and_continue_the_alerts_of_prometheus() {
 
     write(&dir, "seeded.rules", SEEDED_RULES);
     let swapped_ms = now_ms();
-    let flags = ["--rules.alert.for-grace-period=15m"];
+    let flags = ["--rules.alert.for-grace-period=15m", "--web.enable-remote-write-receiver"];
     let mut node = Node::prometheus(dir.path(), port, &flags);
     let found = eventually("the rules have run", || Some(alerts(port)).filter(|alerts| alerts.len() >= 6));
     assert_eq!(found["short"], short);
@@ -87,6 +87,8 @@ async fn rules_see_the_write_ahead_log_and_continue_the_alerts_of_prometheus() {
             format!("count_over_time(ALERTS%7B{selector}%7D[{}ms])&time={}", 10 * MINUTE_MS, (swapped_ms + 10 * MINUTE_MS) as f64 / 1e3);
         assert!(value(port, &query).is_null(), "{selector}");
     }
+    // Only the window of the file admits this sample.
+    Caller::unpooled(&node.url).store(0, vec![series(&[("__name__", "recent"), ("case", "short")], &[(ago_ms(600), 1.0)])]).await;
     node.stop();
 
     let node = Node::prometheus(dir.path(), port, &flags);

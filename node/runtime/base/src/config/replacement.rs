@@ -9,6 +9,8 @@ pub struct Replacement {
     pub tsdb_path: PathBuf,
     /// The retention that the workspace gets at each start, if one is configured.
     pub retention_ms: Option<i64>,
+    /// The out-of-order window of `prometheus.yml`, if it has one. It applies at each start.
+    pub out_of_order_window_ms: Option<i64>,
     /// `--web.route-prefix`, with a slash only at its start, or empty.
     pub route_prefix: String,
     /// What clients may change. `None` leaves that to access control, or to the decision to run without it.
