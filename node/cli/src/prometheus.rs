@@ -1,6 +1,7 @@
 //! `flotilla prometheus`: translates the command line of Prometheus into the settings of one node.
 
 mod files;
+mod reserve;
 #[cfg(test)]
 mod tests;
 
@@ -10,6 +11,7 @@ use base::config::settings::{self as s, Setting};
 use base::config::{AlertRestore, Changes, Machine, QueryFeatures, Replacement};
 use clap::{Args, FromArgMatches};
 use meta::retention::{DAY_MS, RETENTION_DAYS_MAX};
+use reserve::{reduced_reserve_bytes, volume_bytes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -182,7 +184,8 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
     let (features, unknown): (Vec<&str>, Vec<&str>) =
         sorted.features.iter().map(String::as_str).partition(|name| QueryFeatures::parse(name).is_ok());
     let external_url = sorted.value("web.external-url").filter(|url| url.contains("://"));
-    let settings: [(&Setting, Option<String>); 12] = [
+    let data = flags.get(&s::NODE_DATA).map_or_else(|| tsdb_path.join(DATA), PathBuf::from);
+    let settings: [(&Setting, Option<String>); 13] = [
         (&s::COMPAT_PROMETHEUS, Some("true".to_owned())),
         (&s::SCRAPE_CONFIG_FILE, Some(config_file.display().to_string())),
         (&s::NODE_DATA, Some(tsdb_path.join(DATA).display().to_string())),
@@ -196,6 +199,7 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
         (&s::WEB_EXTERNAL_URL, external_url.map(str::to_owned)),
         (&s::WEB_ENABLE_ADMIN_API, has_admin_api.then(|| "true".to_owned())),
         (&s::STORAGE_RETENTION, initial_ms.map(model::time::format_duration)),
+        (&s::STORAGE_MIN_FREE, volume_bytes(&data).and_then(reduced_reserve_bytes).map(|bytes| bytes.to_string())),
         (&s::QUERY_ENABLE_FEATURE, Some(features.join(","))),
     ];
     let mut ignored = Vec::new();

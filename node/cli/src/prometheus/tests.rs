@@ -6,6 +6,8 @@ fn translated(line: &str) -> Result<Translation, FlagError> {
 
 fn settings(line: &str) -> String {
     let mut arguments = translated(line).unwrap().serve.flags.to_arguments();
+    // It depends on the volume that the tests run on.
+    arguments.retain(|argument| !argument.starts_with("--storage.min-free"));
     arguments.sort();
     arguments.join(" ")
 }

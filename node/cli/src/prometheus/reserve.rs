@@ -1,0 +1,38 @@
+//! The disk reserve on a small volume. Prometheus keeps none, so its volume may be smaller than the default of `--storage.min-free`.
+
+use std::path::Path;
+
+/// The reserve is this part of a small volume.
+const VOLUME_DIVISOR: u64 = 8;
+/// The default of `--storage.min-free`.
+const DEFAULT_BYTES: u64 = 1 << 30;
+
+/// Returns the size of the file system that has a path, or would have it, if that is known.
+pub(super) fn volume_bytes(path: &Path) -> Option<u64> {
+    let volume = std::path::absolute(path).ok()?.ancestors().find_map(|path| rustix::fs::statvfs(path).ok())?;
+    Some(volume.f_blocks.saturating_mul(volume.f_frsize)).filter(|bytes| *bytes > 0)
+}
+
+/// Returns the reserve for a volume on which the default is too large.
+pub(super) fn reduced_reserve_bytes(volume_bytes: u64) -> Option<u64> {
+    Some(volume_bytes / VOLUME_DIVISOR).filter(|bytes| *bytes < DEFAULT_BYTES)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reserve_is_an_eighth_of_a_volume_below_8_gib() {
+        assert_eq!(base::config::settings::STORAGE_MIN_FREE.default, "1GiB");
+        let reserves = [1 << 28, 1 << 30, 8 << 30, u64::MAX].map(reduced_reserve_bytes);
+        assert_eq!(reserves, [Some(32 << 20), Some(128 << 20), None, None]);
+    }
+
+    #[test]
+    fn a_directory_that_does_not_exist_yet_is_on_the_volume_of_its_parent() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(volume_bytes(dir.path()).is_some() && volume_bytes("not/created".as_ref()).is_some());
+        assert_eq!(volume_bytes(&dir.path().join("not/created")), volume_bytes(dir.path()));
+    }
+}
