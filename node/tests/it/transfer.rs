@@ -106,6 +106,10 @@ impl Tool {
 type Content = BTreeMap<(String, i64), String>;
 
 fn read_blocks(directory: &Path) -> Content {
+    read_blocks_with(directory, |_| ())
+}
+
+fn read_blocks_with(directory: &Path, prepare: fn(&mut Samples)) -> Content {
     let mut content = Content::new();
     for entry in fs::read_dir(directory).unwrap().map(Result::unwrap).filter(|entry| is_ulid(entry.file_name().to_str().unwrap())) {
         let (mut chunks, tombstones) = (ChunkReader::new(&entry.path()), Tombstones::read(&entry.path()).unwrap());
@@ -113,6 +117,7 @@ fn read_blocks(directory: &Path) -> Content {
             let mut samples = Samples::default();
             series.chunks.iter().for_each(|meta| chunks.read(*meta).unwrap().decode(&mut samples).unwrap());
             samples.retain(|time_ms| !tombstones.of(series.id).iter().any(|range| range.contains(&time_ms)));
+            prepare(&mut samples);
             content.extend(content_of(&series.labels, &samples));
         }
     }

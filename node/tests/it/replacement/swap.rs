@@ -52,6 +52,7 @@ async fn rules_see_the_write_ahead_log_and_continue_the_alerts_of_prometheus() {
     write(&dir, "live.rules", RULES);
     let mut command = Command::new(peers::program("prometheus"));
     command.args([&format!("--web.listen-address=127.0.0.1:{}", port + 2), "--web.enable-remote-write-receiver", "--log.level=error"]);
+    command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"]);
     let mut prometheus = Server::spawn(command.current_dir(dir.path()).env_clear());
     eventually("Prometheus is ready", || get(port + 2, "/-/ready").filter(|(status, _)| *status == 200));
 

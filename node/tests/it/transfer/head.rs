@@ -15,6 +15,13 @@ async fn start(tool: &Tool, compression: &str) -> Peer {
     Peer::start(&mut command, "--web.listen-address").await
 }
 
+/// In a chunk, Prometheus gives a histogram the buckets that later ones have gained. Its log has each as it arrived.
+fn stored_without_empty_buckets(tool: &Tool) -> Content {
+    let output = tempfile::tempdir().unwrap();
+    tool.export(&["--output", output.path().to_str().unwrap()]).expect(0, &[]);
+    read_blocks_with(output.path(), |samples| samples.histograms.iter_mut().for_each(|(_, histogram)| histogram.compact(0)))
+}
+
 #[tokio::test]
 #[ignore = "needs FLOTILLA_CLIENTS"]
 async fn a_data_directory_gives_the_samples_that_prometheus_has_after_a_restart() {
@@ -59,9 +66,9 @@ async fn a_data_directory_gives_the_samples_that_prometheus_has_after_a_restart(
     let prometheus = start(&tool, "snappy").await;
     by_url.import(&[&prometheus.url, "--start=1d"]).expect(0, &[]);
     prometheus.quit().await;
-    let want = by_url.stored("{__name__=~'.+'}");
+    let want = stored_without_empty_buckets(&by_url);
     let assert_complete = |tool: &Tool| {
-        let found = tool.stored("{__name__=~'.+'}");
+        let found = stored_without_empty_buckets(tool);
         found.iter().zip(&want).for_each(|(found, want)| assert_eq!(found, want));
         assert_eq!(found.len(), want.len());
     };
