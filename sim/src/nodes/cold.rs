@@ -112,11 +112,18 @@ impl Cold {
             return Some("all nodes to be ready".to_owned());
         }
         let (now_ms, mut live) = (SimClock::default().now_ms(), BTreeSet::new());
-        for local in replicas(stores) {
+        let all = replicas(stores);
+        // With a later time, days that have not settled are included.
+        let days_to_cool = |local: &LocalShard| local.shard.days_to_cool(now_ms - DAY_MS, now_ms + DAY_MS).into_iter().map(|(day, _)| day);
+        for local in &all {
             let state = local.shard.cold();
-            // With a later time, days that have not settled are included.
-            if let Some((day, _)) = local.shard.days_to_cool(now_ms - DAY_MS, now_ms + DAY_MS).first() {
-                return Some(format!("day {} of shard {} to cool", storage::cold::date(*day), local.id));
+            let leader = all.iter().find(|other| other.id == local.id && other.group.is_leader());
+            // A follower can still have a part of a day whose samples are all deleted, while the leader has none and nothing to cool.
+            let is_empty = |day| {
+                leader.is_some_and(|leader| !leader.shard.cold().days.contains_key(&day) && days_to_cool(leader).all(|other| other != day))
+            };
+            if let Some(day) = days_to_cool(local).find(|day| !is_empty(*day)) {
+                return Some(format!("day {} of shard {} to cool", storage::cold::date(day), local.id));
             }
             if state.upload.is_some() || !state.garbage.is_empty() || state.days.values().any(|day| day.thawed.is_some()) {
                 return Some(format!("the jobs of shard {} to end: {state:?}", local.id));
