@@ -220,6 +220,23 @@ class Scraping(OnRealNode):
         urls = [target["scrapeUrl"] for target in self.get("/api/v1/targets")["data"]["activeTargets"]]
         self.assertEqual(sum(url.endswith(":9100/metrics?format=text") for url in urls), 2, urls)
 
+    def test_only_the_metrics_port_of_a_native_sidecar_is_scraped(self) -> None:
+        def exporter(name: str, port: int) -> dict[str, object]:
+            arguments = ["--collector.disable-defaults", f"--web.listen-address=:{port}"]
+            return {"name": name, "image": EXPORTER_IMAGE, "args": arguments, "ports": [{"name": name, "containerPort": port}]}
+
+        ended = {"name": "ended", "image": EXPORTER_IMAGE, "args": ["--version"]}
+        sidecars = [exporter(name, port) | {"restartPolicy": "Always"} for name, port in [("http-metrics", 9101), ("proxy", 9102)]]
+        metadata = {"name": "sidecars", "annotations": {"prometheus.io/scrape": "true"}}
+        spec = {"initContainers": [ended, *sidecars], "containers": [exporter("main", 9100)]}
+        self.plane.call("POST", "/api/v1/namespaces/exporters/pods", {"metadata": metadata, "spec": spec})
+        for workspace in ["default", "agent"]:
+            with self.subTest(workspace):
+                # After two scrapes of these, any other target of the pod has had its first.
+                self.series('count(sum_over_time(up{pod="sidecars", instance=~".+:910[01]"}[5m]) >= 2) == 2', workspace)
+                ports = [series["metric"]["instance"].partition(":")[2] for series in self.series('up{pod="sidecars"}', workspace)]
+                self.assertCountEqual(ports, ["9100", "9101"])
+
     def test_a_deleted_pod_leaves_the_sums_of_cadvisor(self):
         selector = 'container_memory_working_set_bytes{pod="brief", container="main"}'
         self.add_exporter("brief", [], scrape="false")

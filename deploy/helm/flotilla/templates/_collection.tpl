@@ -74,7 +74,10 @@ annotated: pod
 labels: [namespace, pod, node]
 rules:
   - {source_labels: [__meta_kubernetes_pod_phase], regex: Running, action: keep}
-  - {source_labels: [__meta_kubernetes_pod_container_init], regex: "true", action: drop}
+  # Discovery does not tell a native sidecar from an init container that has ended, so the name of the port decides.
+  - source_labels: [__meta_kubernetes_pod_container_init, __meta_kubernetes_pod_container_port_name]
+    regex: false;.*|true;.*metrics.*
+    action: keep
 {{- end -}}
 
 {{- define "flotilla.serviceJobs" -}}
