@@ -19,9 +19,9 @@
 pub mod accept;
 pub mod authority;
 pub mod connect;
+mod curves;
 pub mod identity;
 pub mod material;
-mod p521;
 pub mod pem;
 pub mod refusal;
 pub mod stream;
@@ -31,9 +31,9 @@ pub mod trust;
 pub mod validity;
 pub mod watched;
 
-pub use self::p521::{client_key, client_provider};
 pub use accept::Acceptor;
 pub use connect::NodeConnector;
+pub use curves::{client_key, client_provider};
 pub use material::TlsError;
 pub use stream::MaybeTls;
 

@@ -118,11 +118,12 @@ fn describe(error: &rustls::Error) -> String {
             AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion | AlertDescription::InsufficientSecurity,
         )
         | E::PeerIncompatible(_) => CIPHERS,
-        // rustls passes these two errors of webpki on without a variant of its own.
-        E::InvalidCertificate(_) if text.contains("CaUsedAsEndEntity") || text.contains("UnsupportedCertVersion") => {
-            "the server's certificate is marked as a CA or has version 1, so it must itself be in tls_config.ca"
+        // rustls passes this error of webpki on without a variant of its own.
+        E::InvalidCertificate(_) if text.contains("UnsupportedCertVersion") => {
+            "the server's certificate has version 1, so it must itself be in tls_config.ca"
         }
         E::InvalidCertificate(CertificateError::UnknownIssuer) => "put the certificate of the server or of its CA in tls_config.ca",
+        E::InvalidCertificate(CertificateError::BadSignature) => "tls_config.ca may have another certificate of the same name",
         E::InvalidMessage(rustls::InvalidMessage::InvalidContentType) => "the server does not speak TLS on this port",
         _ => return text,
     };

@@ -18,11 +18,14 @@ const BAD_CERTIFICATE: ConnectError = ConnectError::Invalid { setting: "tls_conf
 const BAD_SETTINGS: ConnectError = ConnectError::Invalid { setting: "tls_config" };
 
 /// Read once, because there are hundreds of files.
-static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    Arc::new(roots)
-});
+static SYSTEM_VERIFIER: LazyLock<Option<Arc<dyn ServerCertVerifier>>> =
+    LazyLock::new(|| verifier(rustls_native_certs::load_native_certs().certs));
+
+/// As in Go, malformed certificates are skipped. Returns `None` if no other is left.
+fn verifier(mut trusted: Vec<CertificateDer<'static>>) -> Option<Arc<dyn ServerCertVerifier>> {
+    trusted.retain(|certificate| RootCertStore::empty().add(certificate.clone()).is_ok());
+    base::tls::trust::verifier(trusted).ok()
+}
 
 /// Without a `config`, the client trusts no server. That suffices for `http` URLs.
 pub(crate) fn client(config: Option<&TlsConfig>) -> Result<ClientConfig, ConnectError> {
@@ -38,10 +41,15 @@ pub(crate) fn client(config: Option<&TlsConfig>) -> Result<ClientConfig, Connect
     let builder = if config.insecure_skip_verify {
         builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate(schemes)))
     } else if config.ca.is_empty() {
-        builder.with_root_certificates(Arc::clone(&SYSTEM_ROOTS))
+        match SYSTEM_VERIFIER.clone() {
+            Some(verifier) => builder.dangerous().with_custom_certificate_verifier(verifier),
+            None => builder.with_root_certificates(RootCertStore::empty()),
+        }
     } else {
-        let verifier = base::tls::trust::verifier(certificates(&config.ca).ok_or(BAD_CA)?).map_err(|_| BAD_CA)?;
-        builder.dangerous().with_custom_certificate_verifier(verifier)
+        // Each section is read by itself, so that a damaged one does not hide the next.
+        let sections = config.ca.split_inclusive("-----END CERTIFICATE-----");
+        let trusted = sections.filter_map(|section| CertificateDer::from_pem_slice(section.as_bytes()).ok()).collect();
+        builder.dangerous().with_custom_certificate_verifier(verifier(trusted).ok_or(BAD_CA)?)
     };
     if config.cert.is_empty() {
         return Ok(builder.with_no_client_auth());

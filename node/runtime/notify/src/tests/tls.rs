@@ -64,14 +64,15 @@ async fn a_self_signed_certificate_is_accepted_as_its_own_ca_or_without_verifica
         for tls in [&named, &format!("insecure_skip_verify: true, max_version: {version}")] {
             assert_eq!(send(&server, tls).await, [Ok(()), Ok(()), Ok(())], "{is_version_1} {tls}");
         }
+        let hint = if is_version_1 { "must itself be in tls_config.ca" } else { "another certificate of the same name" };
         let refused = [
             (server, &trust, "the certificate is not valid for the server name"),
-            (acceptor(&certificate(&other_key, is_version_1), &other_key), &named, "must itself be in tls_config.ca"),
+            (acceptor(&certificate(&other_key, is_version_1), &other_key), &named, hint),
             (acceptor(&der, &other_key), &named, "BadSignature"),
         ];
         for (server, tls, want) in refused {
             for result in send(&server, tls).await {
-                assert!(result.as_ref().is_err_and(|error| error.ends_with(want)), "{is_version_1} {version}: {result:?}");
+                assert!(result.as_ref().is_err_and(|error| error.contains(want)), "{is_version_1} {version}: {result:?}");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The curve P-521, which *ring* lacks, for connections to servers that have such a key.
+//! What *ring* lacks and servers use: the curve P-521, and ECDSA with SHA-512 on the other curves.
 
 use p521::ecdsa::signature::Signer as _;
 use p521::ecdsa::signature::hazmat::PrehashVerifier;
@@ -22,7 +22,7 @@ static SHA384: Ecdsa = Ecdsa { digest: &digest::SHA384, id: alg_id::ECDSA_SHA384
 static SHA256: Ecdsa = Ecdsa { digest: &digest::SHA256, id: alg_id::ECDSA_SHA256 };
 
 static ALL: LazyLock<Vec<Algorithm>> = LazyLock::new(|| {
-    let own: [Algorithm; 3] = [&SHA512, &SHA384, &SHA256];
+    let own: [Algorithm; 5] = [&SHA512, &SHA384, &SHA256, &WithSha512::P256, &WithSha512::P384];
     super::provider().signature_verification_algorithms.all.iter().copied().chain(own).collect()
 });
 /// In TLS 1.2 a scheme names only the hash, so each also stands for this curve. TLS 1.3 uses the first algorithm of a scheme.
@@ -40,7 +40,7 @@ static BY_SCHEME: LazyLock<Vec<(SignatureScheme, Vec<Algorithm>)>> = LazyLock::n
         .mapping
         .iter()
         .map(with_curve)
-        .chain([(SCHEME, vec![&SHA512 as Algorithm])])
+        .chain([(SCHEME, vec![&SHA512 as Algorithm, &WithSha512::P256, &WithSha512::P384])])
         .collect()
 });
 static MAPPING: LazyLock<Vec<(SignatureScheme, &[Algorithm])>> =
@@ -86,6 +86,37 @@ impl SignatureVerificationAlgorithm for Ecdsa {
 
     fn signature_alg_id(&self) -> AlgorithmIdentifier {
         self.id
+    }
+}
+
+/// ECDSA with SHA-512 on a smaller curve.
+#[derive(Debug)]
+enum WithSha512 {
+    P256,
+    P384,
+}
+
+impl SignatureVerificationAlgorithm for WithSha512 {
+    fn verify_signature(&self, public_key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+        let hash = digest::digest(&digest::SHA512, message);
+        let result = match self {
+            Self::P256 => p256::ecdsa::VerifyingKey::from_sec1_bytes(public_key)
+                .and_then(|key| key.verify_prehash(hash.as_ref(), &p256::ecdsa::Signature::from_der(signature)?)),
+            Self::P384 => p384::ecdsa::VerifyingKey::from_sec1_bytes(public_key)
+                .and_then(|key| key.verify_prehash(hash.as_ref(), &p384::ecdsa::Signature::from_der(signature)?)),
+        };
+        result.map_err(|_| InvalidSignature)
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        match self {
+            Self::P256 => alg_id::ECDSA_P256,
+            Self::P384 => alg_id::ECDSA_P384,
+        }
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        alg_id::ECDSA_SHA512
     }
 }
 

@@ -1,0 +1,99 @@
+//! Hides the extensions of a certificate that restrict nothing, and for which rustls refuses it while Go accepts it.
+//!
+//! rustls has no option for them. So it validates a copy in which they are unknown and not critical, and each signature is checked against
+//! the original bytes.
+
+use crate::tls::client_provider;
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::pki_types::{AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{Error, RootCertStore};
+use std::ops::Range;
+use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate, X509Extension};
+
+/// The last part of the object identifier 2.5.29.127, which names no extension.
+const UNASSIGNED: u8 = 127;
+
+/// A certificate and its copy, which has the same length.
+#[derive(Debug)]
+pub(super) struct MaskedCertificate<'a> {
+    /// The copy.
+    pub(super) der: CertificateDer<'static>,
+    original: &'a [u8],
+    /// The bytes that the issuer has signed. Empty if the certificate is malformed.
+    signed: Range<usize>,
+}
+
+impl<'a> MaskedCertificate<'a> {
+    /// Also hides that the certificate may act as a CA.
+    pub(super) fn of_server(original: &'a [u8]) -> Self {
+        Self::new(original, |extension| {
+            is_permissive(extension) || matches!(extension.parsed_extension(), ParsedExtension::BasicConstraints(basic) if basic.ca)
+        })
+    }
+
+    fn new(original: &'a [u8], is_hidden: fn(&X509Extension<'_>) -> bool) -> Self {
+        let mut der = original.to_vec();
+        let mut signed = 0..0;
+        if let Ok((_, parsed)) = X509Certificate::from_der(original) {
+            signed = range_of(parsed.tbs_certificate.as_ref(), original).unwrap_or_default();
+            let hidden = parsed.extensions().iter().filter(|extension| is_hidden(extension));
+            for identifier in hidden.filter_map(|extension| range_of(extension.oid.as_bytes(), original)) {
+                der[identifier.end - 1] = UNASSIGNED;
+                // A BOOLEAN of one byte.
+                if let [1, 1, is_critical, ..] = &mut der[identifier.end..] {
+                    *is_critical = 0;
+                }
+            }
+        }
+        Self { der: der.into(), original, signed }
+    }
+
+    /// Checks that this certificate of a server leads to one of `roots`. Does not check its name.
+    pub(super) fn verify_chain(&self, intermediates: &[CertificateDer<'_>], roots: &RootCertStore, now: UnixTime) -> Result<(), Error> {
+        let issuers: Vec<_> = intermediates.iter().map(|der| MaskedCertificate::new(der, is_permissive)).collect();
+        let copies: Vec<_> = issuers.iter().map(|issuer| CertificateDer::from(&issuer.der[..])).collect();
+        let chain: Vec<_> = issuers.iter().chain([self]).collect();
+        let supported = client_provider().signature_verification_algorithms.all;
+        let unmasking: Vec<_> = supported.iter().map(|algorithm| Unmasking { algorithm: *algorithm, chain: &chain }).collect();
+        let algorithms: Vec<_> = unmasking.iter().map(|algorithm| algorithm as &dyn SignatureVerificationAlgorithm).collect();
+        verify_server_cert_signed_by_trust_anchor(&ParsedCertificate::try_from(&self.der)?, roots, &copies, now, &algorithms)
+    }
+}
+
+/// Whether an extension allows any use of the key, or lists policies, of which this client requires none.
+fn is_permissive(extension: &X509Extension<'_>) -> bool {
+    match extension.parsed_extension() {
+        ParsedExtension::ExtendedKeyUsage(usage) => usage.any,
+        ParsedExtension::CertificatePolicies(_) | ParsedExtension::InhibitAnyPolicy(_) => extension.critical,
+        _ => false,
+    }
+}
+
+/// Returns the position of `part`, if it is a slice of `whole` and not empty.
+fn range_of(part: &[u8], whole: &[u8]) -> Option<Range<usize>> {
+    let start = part.as_ptr().addr().checked_sub(whole.as_ptr().addr())?;
+    Some(start..start + part.len()).filter(|range| !range.is_empty() && range.end <= whole.len())
+}
+
+/// Checks the signature of a copy against its original.
+#[derive(Debug)]
+struct Unmasking<'a> {
+    algorithm: &'static dyn SignatureVerificationAlgorithm,
+    chain: &'a [&'a MaskedCertificate<'a>],
+}
+
+impl SignatureVerificationAlgorithm for Unmasking<'_> {
+    fn verify_signature(&self, public_key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+        let masked = self.chain.iter().find(|masked| masked.der[masked.signed.clone()] == *message);
+        self.algorithm.verify_signature(public_key, masked.map_or(message, |masked| &masked.original[masked.signed.clone()]), signature)
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        self.algorithm.public_key_alg_id()
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        self.algorithm.signature_alg_id()
+    }
+}
