@@ -4,6 +4,7 @@
 //! closing the least recently used connection instead would always close the one that is needed next.
 
 use crate::dial::{Dial, client_builder, dial};
+use crate::head::HeadReader;
 use crate::{ConnectError, Connector, JobProxy, Lookups, tls};
 use axum::body::Body;
 use axum::http::header::PROXY_AUTHORIZATION;
@@ -30,7 +31,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Ends a connection attempt that continues in the background because its request has got another connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(120);
 /// The read buffer, which an idle connection keeps. It also limits the head of a response.
-const BUFFER_BYTES_MAX: usize = 32 << 10;
+pub(crate) const BUFFER_BYTES_MAX: usize = 32 << 10;
 const HEADERS_MAX: usize = 512;
 const HTTP2_STREAM_WINDOW_BYTES: u32 = 256 << 10;
 const HTTP2_CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
@@ -178,7 +179,7 @@ impl Dialer {
             is_http2 = secured.get_ref().1.alpn_protocol() == Some(b"h2".as_slice());
             stream = Box::new(secured);
         }
-        Ok(Link { stream, is_forwarded, is_http2, permit })
+        Ok(Link { stream, head: HeadReader::default(), is_forwarded, is_http2, permit })
     }
 
     async fn open(&self, host: &str, port: u16) -> Result<Stream, ConnectError> {
@@ -206,6 +207,7 @@ fn server_name(host: &str) -> Result<ServerName<'static>, ConnectError> {
 struct Link {
     // Declared first, so that the descriptor is closed before the permit is free.
     stream: Stream,
+    head: HeadReader,
     is_forwarded: bool,
     is_http2: bool,
     permit: Option<OwnedSemaphorePermit>,
@@ -224,8 +226,9 @@ impl Connection for Link {
 
 impl AsyncRead for Link {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let Self { stream, head, .. } = &mut *self;
         // Many servers close a TLS connection without `close_notify`. HTTP still notices a body that is shorter than announced.
-        Pin::new(&mut self.stream).poll_read(cx, buffer).map(|read| match read {
+        head.poll_read(stream, cx, buffer).map(|read| match read {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
             read => read,
         })
@@ -234,6 +237,9 @@ impl AsyncRead for Link {
 
 impl AsyncWrite for Link {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        if !self.is_http2 {
+            self.head.expect_response();
+        }
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 

@@ -10,6 +10,7 @@
 //! | `dial` | The builder of all HTTP clients |
 //! | `pools` | HTTP connections, by workspace and TLS settings |
 //! | `client` | HTTP connections that stay open between scrapes, within a budget |
+//! | `head` | Rewrites the heads of responses that Go accepts and hyper does not |
 //! | `job_proxy` | The proxies that the operator's scrape jobs name |
 //! | `redirect` | Following redirects |
 //! | `oauth2` | Access tokens |
@@ -19,6 +20,7 @@ mod client;
 mod connector;
 mod dial;
 mod error;
+mod head;
 mod job_proxy;
 mod lookups;
 mod oauth2;

@@ -66,7 +66,7 @@ impl Redirects {
         if !matches!(status, 301..=303 | 307 | 308) {
             return Ok(None);
         }
-        let next = headers.get(LOCATION).and_then(|location| self.url().join(location.to_str().ok()?).ok());
+        let next = headers.get(LOCATION).and_then(|location| self.url().join(&String::from_utf8_lossy(location.as_bytes())).ok());
         next.map(|next| if is_http(&next) { Ok(next) } else { Err(RedirectError::Invalid) }).transpose()
     }
 

@@ -44,7 +44,7 @@ use egress::{Policy, ProtectedListeners};
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use scrape_config::http::HttpClient;
-use scrape_config::job::Job;
+use scrape_config::job::{Job, Protocol};
 use scrape_config::result::Body;
 use scrape_config::source::{Access, Source, Sources};
 use scrape_config::target::Target;
@@ -198,7 +198,9 @@ impl Fetcher {
             let headers = negotiation::headers(job, timeout)?;
             let get = Get { url: &target.url, http: &job.http, headers, body_bytes_max: self.body_bytes_max(caller, job) };
             let (headers, bytes) = self.exchange(caller, &get, &progress).await?;
-            Ok(Body { bytes, protocol: negotiation::protocol(&headers, job.fallback_protocol)? })
+            // As in Prometheus, an empty body needs no format.
+            let fallback = job.fallback_protocol.or(bytes.is_empty().then_some(Protocol::Text0));
+            Ok(Body { bytes, protocol: negotiation::protocol(&headers, fallback)? })
         };
         // A target is not to blame for time that it has waited for this node.
         let timed_out = |_| Err(if progress.waited() >= timeout / 10 { FetchError::Busy } else { FetchError::Timeout { timeout } });

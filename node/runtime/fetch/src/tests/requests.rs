@@ -68,7 +68,9 @@ async fn the_content_type_or_else_the_fallback_selects_the_format() {
     ];
     let scraper = Scraper::operator(parts());
     for (headers, want) in table {
-        let target = target(&Server::http(move |_| reply(200, headers, "")).url("/"), TIMEOUT);
+        let empty = Server::http(move |_| reply(200, headers, ""));
+        assert_eq!(scraper.get(&empty.url("/")).await.as_deref(), Ok(""), "an empty body needs no format");
+        let target = target(&Server::http(move |_| reply(200, headers, "m 1\n")).url("/"), TIMEOUT);
         for fallback_protocol in [None, Some(Protocol::Text1)] {
             let body = scraper.fetcher.scrape(&scraper.caller, &Job { fallback_protocol, ..Job::default() }, &target).await;
             assert_eq!(body.map(|body| body.protocol), want.clone().or_else(|error| fallback_protocol.ok_or(error)), "{headers}");
