@@ -297,6 +297,9 @@ impl Parser {
             return Ok(labels.clone());
         }
         let pairs = self.pairs(cursor)?;
+        if let Some(pair) = pairs.windows(2).find(|pair| pair[0].0 == pair[1].0) {
+            return Err(TextError::DuplicateLabel { name: pair[0].0.chars().take(100).collect() });
+        }
         let labels = Labels::from_sorted(pairs.iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| (&**name, &**value)));
         self.last_series = Some((line[..cursor.position() - start].to_owned(), labels.clone()));
         Ok(labels)
@@ -319,9 +322,6 @@ impl Parser {
             return Err(Cursor::new(line, false).error("a metric name"));
         }
         pairs.sort_unstable();
-        if let Some(pair) = pairs.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-            return Err(TextError::DuplicateLabel { name: pair[0].0.chars().take(100).collect() });
-        }
         for (name, value) in &mut pairs {
             if matches!((self.metric_type, &**name), (MetricType::Histogram, "le") | (MetricType::Summary, "quantile"))
                 && let Ok(number) = parse_float(value)

@@ -16,7 +16,7 @@ pub enum Start<'a> {
     Metadata(Entry<'a>),
     /// The series of a sample.
     Series {
-        /// The labels with the metric name, sorted, and normalized as in [`super::TextSample::labels`].
+        /// The labels with the metric name, sorted, and normalized as in [`super::TextSample::labels`]. A name may occur twice.
         labels: Pairs<'a>,
         /// The bytes of the line up to the end of the series.
         bytes: usize,

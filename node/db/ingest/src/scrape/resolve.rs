@@ -56,14 +56,18 @@ impl<'a> Resolver<'a> {
 
     /// Resolves a series of the body, whose labels are sorted.
     pub(super) fn scraped(&mut self, exposed: &[Pair<'_>], store: &mut LabelWriter) -> Result<(Fate, Stored), BodyError> {
-        if exposed.windows(2).any(|pair| pair[0].0 == pair[1].0) {
-            return Err(invalid("a label occurs twice", exposed));
-        }
-        let merged = merge(exposed, self.target, self.job.settings.honor_labels);
+        // As in Prometheus, a repeated label is no error if one of its values is empty, which sorts first, or if relabeling removes it.
+        let by_name = || exposed.chunk_by(|a, b| a.0 == b.0);
+        let mut repeated = by_name().filter(|same| same.len() > 1 && !same[0].1.is_empty()).map(|same| same[0].0);
+        let distinct: Vec<Pair<'_>> = by_name().map(|same| same[0]).collect();
+        let merged = merge(&distinct, self.target, self.job.settings.honor_labels);
         let merged: Vec<Pair<'_>> = merged.iter().map(|(name, value)| (&**name, *value)).collect();
         let relabelled = relabel(&self.job.relabel, &merged)?;
         match after(&relabelled, &merged).filter(|labels| !labels.is_empty()) {
             Some(labels) => {
+                if repeated.any(|name| labels.binary_search_by(|label| label.0.cmp(name)).is_ok()) {
+                    return Err(invalid("a label occurs twice", exposed));
+                }
                 self.validate(&labels)?;
                 self.store(labels, store)
             }

@@ -121,6 +121,15 @@ fn a_series_gets_one_stale_marker_when_it_ends() {
 }
 
 #[test]
+fn a_label_value_may_have_a_line_break_and_a_nul_ends_the_body() {
+    let mut target = Target::new(SampleRules::default());
+    for slot in 1..=2 {
+        assert_eq!(target.text("a{b=\"c\nd\"} 1\n\0e"), [format!("a{{b=c\nd,job=j}} 1 @{slot}")]);
+    }
+    assert_eq!(target.error("a{b=\"c\nd\"} 1\ne f\n").without_body(), "line 3: expected a value at column 3");
+}
+
+#[test]
 fn a_failed_scrape_ends_all_series_and_writes_the_report() {
     let mut target = Target::new(SampleRules { extra_scrape_metrics: true, samples_max: 9, ..SampleRules::default() });
     let (first, _) = target.record(None, Place::Reactor).unwrap();

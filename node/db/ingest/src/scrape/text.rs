@@ -1,10 +1,13 @@
 //! Reads a body in the Prometheus text format or in OpenMetrics.
 
+mod irregular;
+
 use super::classic::{Classic, Member};
 use super::sink::{Description, Exposed, MetadataLine, Point, Sink};
 use super::{BodyError, LINE_BYTES_MAX};
 use exchange::lines::lines_of;
 use exchange::text::{Entry, Format, MetricType, Pairs, Parser, Reading, Start};
+use irregular::IrregularLine;
 use model::Timestamp;
 use model::labels::METRIC_NAME;
 use model::number::parse_float;
@@ -29,9 +32,7 @@ pub(super) fn read(
     let parser = Parser::strict(format);
     let mut reader =
         Reader { body, format, parser, settings, sink, seeds, seed: seeds[0], known, repeated: 0, converted_family: None, open: None };
-    for (line, number) in lines_of(body).zip(1..) {
-        reader.line(line).map_err(|error| BodyError::Line { number, error: Box::new(error) })?;
-    }
+    reader.lines()?;
     reader.parser.finish()?;
     if !known.is_empty() && reader.repeated == known.len() {
         reader.sink.repeat_descriptions();
@@ -68,6 +69,36 @@ struct OpenHistogram<'a> {
 }
 
 impl<'a, S: Sink> Reader<'a, '_, S> {
+    fn lines(&mut self) -> Result<(), BodyError> {
+        let mut rest = self.body;
+        while let Some(line) = lines_of(rest).next() {
+            let bytes = match self.line(line) {
+                Ok(()) => line.len(),
+                Err(error) => self.irregular_line(rest, line, error).map_err(|error| {
+                    let number = lines_of(&self.body[..self.body.len() - rest.len()]).count() + 1;
+                    BodyError::Line { number, error: Box::new(error) }
+                })?,
+            };
+            rest = rest.get(bytes + 1..).unwrap_or_default();
+        }
+        Ok(())
+    }
+
+    /// Reads the start of `rest`, whose first `line` has failed with `error`. Returns the bytes that were read, without a last line feed.
+    #[cold]
+    fn irregular_line(&mut self, rest: &'a [u8], line: &[u8], error: BodyError) -> Result<usize, BodyError> {
+        match IrregularLine::classify(rest, line, self.format) {
+            Some(IrregularLine::End) => Ok(rest.len()),
+            Some(IrregularLine::Comment) => Ok(line.len()),
+            Some(IrregularLine::Continued { bytes }) => {
+                // A later search for the skipped metadata could take a line of the string for a comment.
+                self.stop_repeating();
+                self.line(&rest[..bytes]).map(|()| bytes)
+            }
+            None => Err(error),
+        }
+    }
+
     #[inline]
     fn line(&mut self, line: &'a [u8]) -> Result<(), BodyError> {
         BodyError::check(line.len(), LINE_BYTES_MAX, "bytes in a line")?;

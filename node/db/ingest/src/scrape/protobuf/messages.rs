@@ -70,10 +70,6 @@ impl<'a> Family<'a> {
         if name.is_empty() {
             return Err(invalid("invalid metric name"));
         }
-        let stem = name.strip_suffix("_total").filter(|_| kind == MetricKind::Counter).unwrap_or(name);
-        if !unit.is_empty() && !stem.strip_suffix(unit).is_some_and(|rest| rest.ends_with('_')) {
-            return Err(invalid("the unit is not a suffix of the metric name"));
-        }
         Ok(Some(Self { name, help, unit, kind }))
     }
 }

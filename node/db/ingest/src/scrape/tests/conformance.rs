@@ -30,6 +30,9 @@ impl Sink for Recorder {
     }
 
     fn learn(&mut self, key: u64, _: usize, labels: &[(&str, &str)]) -> Result<usize, BodyError> {
+        if labels.windows(2).any(|pair| pair[0].0 == pair[1].0) {
+            return Err(BodyError::Invalid { cause: "a label occurs twice", subject: String::new() });
+        }
         self.numbers.insert(key, self.series.len());
         self.series.push(labels.iter().map(|(name, value)| ((*name).to_owned(), json!(value))).collect());
         Ok(self.series.len() - 1)
