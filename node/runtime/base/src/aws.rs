@@ -1,9 +1,12 @@
 //! The node's own AWS credentials, for S3, KMS, SNS and EC2, and the signing of requests.
 //!
 //! The operator names one [`CredentialSource`]. No other source is tried when it fails, and no `AWS_*` variable supplies credentials.
+//! The exception is the [`DefaultChain`], which only the `prometheus.yml` of `flotilla prometheus` uses.
 
+mod chain;
 mod fetch;
 mod instance;
+mod process;
 mod profile;
 mod query;
 mod role;
@@ -22,6 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use auth::sigv4::Service;
+pub use chain::{ChainError, DefaultChain};
 pub use profile::ProfileError;
 pub use query::{FORM_TYPE, Query, error_code};
 pub use role::{RoleCache, assume_role};
@@ -67,6 +71,9 @@ pub enum CredentialsError {
         /// What is wrong with it.
         cause: ProfileError,
     },
+    /// The environment names no usable source.
+    #[error(transparent)]
+    Chain(#[from] ChainError),
     /// The issuer did not answer.
     #[error("{issuer}: {reason}")]
     Unreachable {
@@ -108,7 +115,7 @@ impl CredentialsError {
             Self::Refused { status, reason, .. } => {
                 matches!(status, 408 | 429 | 500..) || ["Throttling", "IDPCommunicationError"].iter().any(|code| reason.starts_with(code))
             }
-            Self::File { .. } | Self::Profile { .. } | Self::Malformed { .. } | Self::Expired { .. } => false,
+            Self::File { .. } | Self::Profile { .. } | Self::Chain(_) | Self::Malformed { .. } | Self::Expired { .. } => false,
         }
     }
 }
@@ -222,7 +229,7 @@ impl Provider {
     }
 
     async fn refresh(&self) -> Result<Arc<Credentials>, CredentialsError> {
-        let (credentials, expiration_ms) = Box::pin(fetch::fetch(&self.source, &self.client)).await?;
+        let (credentials, expiration_ms) = Box::pin(fetch::fetch(&self.source, &self.client, &*self.clock)).await?;
         let now_ms = self.clock.now_ms();
         let (refresh_ms, expires_ms) = match expiration_ms {
             Some(at) if at <= now_ms => return Err(CredentialsError::Expired { at: model::time::format_time(at) }),

@@ -30,6 +30,7 @@ mod shared;
 mod store;
 mod tls;
 mod value;
+mod variables;
 
 #[cfg(test)]
 mod tests;
@@ -58,6 +59,7 @@ pub use shared::{Fingerprints, SharedSettings};
 pub use store::{AzureConfig, AzureCredentials, BackupLocation, BucketService, S3Config, StoreConfig};
 pub use tls::{ClientAuth, RpcTls, TlsMode, WebTls};
 pub use value::{CorsOrigin, ValueError, cluster_name, read_text};
+pub use variables::CredentialVariables;
 
 /// Everything that a node is told at its start.
 #[derive(Debug, Clone)]

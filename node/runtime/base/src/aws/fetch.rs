@@ -7,16 +7,17 @@ use crate::task;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::http::{self, Request};
 use bytes::Bytes;
+use model::Clock;
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::OnceCell;
 
-const STS: &str = "STS";
+pub(super) const STS: &str = "STS";
 const AGENT: &str = "the EKS Pod Identity agent";
 /// The time limit of a request, and of reading a file.
 const TIMEOUT: Duration = Duration::from_secs(10);
-const RESPONSE_BYTES_MAX: usize = 64 << 10;
+pub(super) const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -31,6 +32,7 @@ pub(super) struct Temporary {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct StsResponse {
+    #[serde(alias = "AssumeRoleResult")]
     assume_role_with_web_identity_result: StsResult,
 }
 
@@ -44,8 +46,9 @@ struct StsResult {
 pub(super) type Fetched = Result<(Credentials, Option<i64>), CredentialsError>;
 
 /// `client` is created by the first request.
-pub(super) async fn fetch(source: &CredentialSource, client: &OnceCell<HttpClient>) -> Fetched {
+pub(super) async fn fetch(source: &CredentialSource, client: &OnceCell<HttpClient>, clock: &dyn Clock) -> Fetched {
     match source {
+        CredentialSource::DefaultChain(chain) => chain.fetch(clock).await,
         CredentialSource::Keys(id, secret) => {
             Ok((Credentials { access_key_id: id.clone(), secret_key: secret.clone(), session_token: None }, None))
         }
@@ -53,7 +56,7 @@ pub(super) async fn fetch(source: &CredentialSource, client: &OnceCell<HttpClien
             Ok(credentials) => Ok((credentials, None)),
             Err(cause) => Err(CredentialsError::Profile { path: file.clone(), cause }),
         },
-        CredentialSource::WebIdentity(identity) => assume_role(identity, client).await,
+        CredentialSource::WebIdentity(identity) => assume_role(identity, identity.session_name, client).await,
         CredentialSource::InstanceRole { endpoint } => instance::Session::open(endpoint, client).await?.credentials().await,
         CredentialSource::PodIdentity { endpoint, token_file } => {
             let token = read_token(token_file).await?;
@@ -64,18 +67,22 @@ pub(super) async fn fetch(source: &CredentialSource, client: &OnceCell<HttpClien
     }
 }
 
-async fn assume_role(identity: &WebIdentity, client: &OnceCell<HttpClient>) -> Fetched {
+pub(super) async fn assume_role(identity: &WebIdentity, session_name: &str, client: &OnceCell<HttpClient>) -> Fetched {
     let token = read_token(&identity.token_file).await?;
     // The token is in the body, because servers and proxies log URLs.
     let form = format!(
         "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn={}&RoleSessionName={}&WebIdentityToken={}",
         escape(&identity.role_arn),
-        identity.session_name,
+        escape(session_name),
         escape(&token)
     );
     let request = Request::post(&identity.sts_endpoint).header(CONTENT_TYPE, FORM_TYPE).body(form.into());
     let body = exchange(STS, client, identity.ca_file.clone(), request, Some(&token)).await?;
-    let response = quick_xml::de::from_reader::<_, StsResponse>(&body[..]).ok();
+    from_sts(&body)
+}
+
+pub(super) fn from_sts(body: &[u8]) -> Fetched {
+    let response = quick_xml::de::from_reader::<_, StsResponse>(body).ok();
     checked(STS, response.map(|response| response.assume_role_with_web_identity_result.credentials))
 }
 
@@ -114,13 +121,13 @@ pub(super) async fn exchange(
     Err(CredentialsError::Refused { issuer, status: response.status().as_u16(), reason: error_text(response.body(), token) })
 }
 
-async fn read(path: &Path) -> Result<String, CredentialsError> {
+pub(super) async fn read(path: &Path) -> Result<String, CredentialsError> {
     let (file, failed) = (path.to_owned(), |reason: String| CredentialsError::File { path: path.to_owned(), reason });
     let read = tokio::time::timeout(TIMEOUT, task::blocking(move || read_text(&file))).await.map_err(|error| failed(error.to_string()))?;
     read.map_err(|error| failed(error.to_string()))?.map_err(|error| failed(error.to_string()))
 }
 
-async fn read_token(path: &Path) -> Result<String, CredentialsError> {
+pub(super) async fn read_token(path: &Path) -> Result<String, CredentialsError> {
     let invalid = || CredentialsError::File { path: path.to_owned(), reason: "expected one token without white space".to_owned() };
     Some(read(path).await?.trim().to_owned()).filter(|token| is_header_text(token)).ok_or_else(invalid)
 }

@@ -1,4 +1,4 @@
-//! The instance metadata service of EC2, in version 2. It is contacted only for the source `instance-role`.
+//! The instance metadata service of EC2, in version 2. It is contacted only for the source `instance-role`, and by the default chain.
 
 use super::CredentialsError;
 use super::fetch::{Fetched, checked, exchange};

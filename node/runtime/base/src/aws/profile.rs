@@ -40,19 +40,37 @@ pub enum ProfileError {
     },
 }
 
+/// The settings of one profile. Of those with the same name, the first one counts.
+pub(super) struct ProfileSettings<'a>(Vec<(&'a str, &'a str)>);
+
+impl<'a> ProfileSettings<'a> {
+    /// Reads the first section for the profile `name` in each of `files`. Returns `None` if there is none.
+    pub(super) fn find(files: &[&'a str], name: &str) -> Option<Self> {
+        let mut settings: Option<Vec<_>> = None;
+        for text in files {
+            let mut lines = text.split(['\n', '\r']).map(|line| without_comment(line).trim());
+            if lines.any(|line| profile_name(line) == Some(name)) {
+                let section = lines.take_while(|line| !line.starts_with('['));
+                settings.get_or_insert_default().extend(section.filter_map(|line| line.split_once(['=', ':'])));
+            }
+        }
+        settings.map(Self)
+    }
+
+    pub(super) fn get(&self, wanted: &str) -> Option<&'a str> {
+        let values = self.0.iter().filter(|(key, _)| key.trim().eq_ignore_ascii_case(wanted));
+        values.map(|&(_, value)| unquoted(value.trim())).find(|value| !value.is_empty())
+    }
+}
+
 /// Returns the access key of the first section for the profile `name`.
 pub(super) fn find(text: &str, name: &str) -> Result<Credentials, ProfileError> {
-    let mut lines = text.split(['\n', '\r']).map(|line| without_comment(line).trim());
-    let found = lines.any(|line| profile_name(line) == Some(name));
+    access_key(&ProfileSettings::find(&[text], name).ok_or_else(|| ProfileError::NotFound { name: name.to_owned() })?, name)
+}
+
+pub(super) fn access_key(settings: &ProfileSettings<'_>, name: &str) -> Result<Credentials, ProfileError> {
     let name = name.to_owned();
-    if !found {
-        return Err(ProfileError::NotFound { name });
-    }
-    let settings: Vec<_> = lines.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once(['=', ':'])).collect();
-    let get = |wanted: &str| {
-        let values = settings.iter().filter(|(key, _)| key.trim().eq_ignore_ascii_case(wanted));
-        values.map(|(_, value)| unquoted(value.trim())).find(|value| !value.is_empty())
-    };
+    let get = |wanted: &str| settings.get(wanted);
     let Some(access_key_id) = get(ACCESS_KEY_ID) else {
         return Err(match INDIRECT.into_iter().find(|setting| get(setting).is_some()) {
             Some(setting) => ProfileError::Indirect { name, setting },

@@ -19,11 +19,14 @@ pub async fn assume_role<E, F>(arn: &str, external_id: &str, send: impl FnOnce(S
 where
     F: Future<Output = Result<Bytes, E>>,
 {
-    let form = url::form_urlencoded::Serializer::new(String::new())
-        .extend_pairs([("Action", "AssumeRole"), ("Version", "2011-06-15"), ("RoleArn", arn), ("RoleSessionName", "flotilla")])
+    Ok(assumed_credentials(&send(form(arn, external_id, "flotilla")).await?))
+}
+
+pub(super) fn form(arn: &str, external_id: &str, session_name: &str) -> String {
+    url::form_urlencoded::Serializer::new(String::new())
+        .extend_pairs([("Action", "AssumeRole"), ("Version", "2011-06-15"), ("RoleArn", arn), ("RoleSessionName", session_name)])
         .extend_pairs((!external_id.is_empty()).then_some(("ExternalId", external_id)))
-        .finish();
-    Ok(assumed_credentials(&send(form).await?))
+        .finish()
 }
 
 fn assumed_credentials(body: &[u8]) -> Option<Credentials> {

@@ -32,6 +32,8 @@ pub enum CredentialSource {
         /// The URL of the instance metadata service, without a slash at the end.
         endpoint: String,
     },
+    /// The first source that the environment names.
+    DefaultChain(Box<crate::aws::DefaultChain>),
 }
 
 /// A role that is assumed with a web identity token.
