@@ -1,5 +1,6 @@
 //! The validated section `alerting`. [`crate::target::alertmanagers`] turns what an entry discovers into URLs.
 
+use crate::destination::AwsIdentity;
 use crate::discovery::Discovery;
 use crate::http::HttpClient;
 use relabel::RelabelRule;
@@ -24,6 +25,8 @@ pub struct Entry {
     pub timeout_ms: i64,
     /// How alerts are posted.
     pub http: HttpClient,
+    /// `sigv4`, if it has an effect.
+    pub sigv4: Option<AwsIdentity>,
     /// Where the addresses come from.
     pub discovery: Vec<Discovery>,
     /// `relabel_configs`.

@@ -120,7 +120,7 @@ impl Config {
         config.jobs = config.read_jobs(&file, &mut reader)?;
         config.rule_files = patterns(&file, "rule_files", "rule file path", &reader)?;
         config.scrape_config_files = patterns(&file, "scrape_config_files", "scrape config file path", &reader)?;
-        config.alerting = alertmanagers::parse(&file, config.global.has_legacy_names(), &mut reader)?;
+        config.alerting = alertmanagers::parse(&file, &config.global, &mut reader)?;
         otlp::check(&file, config.global.has_legacy_names())?;
         config.otlp = file.node("otlp").cloned();
         if config.global.forwards {

@@ -1,5 +1,6 @@
 //! Discovery from Consul, EC2 and Docker.
 
+mod environment;
 mod servers;
 
 use crate::support::peers::Prometheus;

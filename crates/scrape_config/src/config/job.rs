@@ -31,6 +31,8 @@ pub struct Global {
     pub(super) external_labels_line: u64,
     /// Whether `remote_write` is read.
     pub(super) forwards: bool,
+    /// Whether `sigv4` of an Alertmanager is read.
+    pub signs_alerts: bool,
     /// Whether an invalid entry of the operator's Consul, EC2 or Docker discovery is only a warning.
     pub(super) skips_invalid_discovery: bool,
 }

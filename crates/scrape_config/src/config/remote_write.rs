@@ -130,7 +130,7 @@ fn http(section: &Section<'_>, reader: &mut Reader<'_>) -> Result<HttpClient, Co
     Ok(http)
 }
 
-fn sigv4(parent: &Section<'_>, reader: &mut Reader<'_>) -> Result<Option<AwsIdentity>, ConfigError> {
+pub(super) fn sigv4(parent: &Section<'_>, reader: &mut Reader<'_>) -> Result<Option<AwsIdentity>, ConfigError> {
     let Some(section) = parent.nested("sigv4", &[SIGV4_KEYS])? else { return Ok(None) };
     let (region, id, secret) = (section.text("region")?, section.text("access_key")?, section.text("secret_key")?);
     section.ensure(id.is_empty() == secret.is_empty(), "access_key", "access_key and secret_key must be set together")?;

@@ -3,7 +3,7 @@
 use super::response::{Meta, TextMap, enclosed, from_json, host_port};
 use super::{ResponseError, TargetGroup};
 use crate::LabelSet;
-use crate::http::HttpClient;
+use crate::http::{HttpClient, Value};
 use http_config::Secret;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The path that describes the agent.
 pub const AGENT_PATH: &str = "/v1/agent/self";
+pub(crate) const TOKEN_HEADER: &str = "x-consul-token";
 const PREFIX: &str = "__meta_consul_";
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
@@ -102,6 +103,22 @@ pub fn datacenter(body: &[u8]) -> Result<String, ResponseError> {
 }
 
 impl Consul {
+    /// Takes the token, the namespace and the partition from the environment, unless the entry sets them.
+    ///
+    /// Prometheus gives its Consul client an address, a scheme and a transport, so the other `CONSUL_*` variables have no effect.
+    pub fn apply_environment(&mut self, variable: impl Fn(&str) -> Option<String>) {
+        for (setting, name) in [(&mut self.namespace, "CONSUL_NAMESPACE"), (&mut self.partition, "CONSUL_PARTITION")] {
+            if setting.is_empty() {
+                *setting = variable(name).unwrap_or_default();
+            }
+        }
+        if !self.http.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(TOKEN_HEADER)) {
+            let file = variable("CONSUL_HTTP_TOKEN_FILE").map(|path| Value::File(path.into()));
+            let token = file.or_else(|| variable("CONSUL_HTTP_TOKEN").map(|token| Value::Inline(token.into())));
+            self.http.headers.extend(token.map(|token| (TOKEN_HEADER.to_owned(), token)));
+        }
+    }
+
     /// Returns the path and query that list the services, or `None` if [`Self::services`] already is that list.
     #[must_use]
     pub fn catalog_path(&self) -> Option<String> {

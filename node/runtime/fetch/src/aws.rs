@@ -1,10 +1,14 @@
-//! The AWS credentials of an entry of `ec2_sd_configs` or `remote_write`.
+//! The AWS credentials of an entry of `ec2_sd_configs`, `remote_write` or `alerting.alertmanagers`.
+
+mod signer;
+
+pub use signer::{SignError, Sigv4Signer};
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
-use base::aws::{Credentials, Provider, Query};
-use base::config::{Config, CredentialSource, SecretText};
-use http_config::Secret;
+use base::aws::{self, Credentials, CredentialsError, DefaultChain, Provider, Query, Service};
+use base::config::{Config, CredentialSource, CredentialVariables, SecretText};
 use model::Clock;
+use scrape_config::destination::AwsIdentity;
 use std::sync::Arc;
 
 /// Why an entry cannot sign requests.
@@ -18,25 +22,72 @@ pub enum AwsError {
     NoProfiles,
 }
 
-/// Returns the provider of an entry's `keys`, or else of the node's credentials or their `profile`.
-///
-/// # Errors
-/// The node has no such credentials.
-pub fn provider(
-    config: &Config,
-    clock: &Arc<dyn Clock>,
-    keys: Option<&(String, Secret)>,
-    profile: &str,
-) -> Result<Arc<Provider>, AwsError> {
-    let own = |source| Ok(Arc::new(Provider::new(source, Arc::clone(clock))));
-    match (keys, &config.aws.credentials) {
-        (Some((id, secret)), _) => own(CredentialSource::Keys(id.clone(), SecretText::new(secret.expose().to_owned()))),
-        (None, Some(source)) if profile.is_empty() => Ok(Provider::of(source)),
-        (None, None) if profile.is_empty() => Err(AwsError::NoCredentials),
-        (None, Some(CredentialSource::Profile { file, .. })) => {
-            own(CredentialSource::Profile { file: file.clone(), name: profile.to_owned() })
+/// The credentials, the region and the endpoints of one entry.
+#[derive(Debug)]
+pub struct AwsAccess {
+    /// The source of the credentials, before the entry's role is assumed.
+    pub provider: Result<Arc<Provider>, AwsError>,
+    region: Option<String>,
+    sts_endpoint: Option<String>,
+    chain: Option<DefaultChain>,
+    /// What is asked for the region of the instance.
+    instance: Option<CredentialSource>,
+}
+
+impl AwsAccess {
+    /// Selects the keys of the entry, else the node's credentials, else the default chain of `flotilla prometheus`. A tenant gets only its
+    /// own keys. Does no I/O.
+    #[must_use]
+    pub fn new(config: &Config, clock: &Arc<dyn Clock>, identity: &AwsIdentity, is_tenant: bool) -> Self {
+        let region = Some(identity.region.clone()).filter(|text| !text.is_empty());
+        let profile = Some(identity.profile.clone()).filter(|text| !text.is_empty());
+        let sts_endpoint = config.aws.sts_endpoint.clone();
+        let of_node = config.aws.credentials.clone().filter(|_| !is_tenant);
+        let variables = CredentialVariables::read(config).filter(|_| !is_tenant);
+        let instance = of_node.clone().or_else(|| variables.as_ref()?.instance_role());
+        let chain = variables.map(|variables| DefaultChain {
+            variables,
+            profile: profile.clone(),
+            region: region.clone(),
+            sts_endpoint: sts_endpoint.clone(),
+        });
+        let own = |source| Arc::new(Provider::new(source, Arc::clone(clock)));
+        let of_chain = || chain.clone().map(|chain| own(CredentialSource::DefaultChain(Box::new(chain))));
+        let provider = match (&identity.keys, of_node, profile) {
+            (Some((id, secret)), ..) => Ok(own(CredentialSource::Keys(id.clone(), SecretText::new(secret.expose().to_owned())))),
+            (None, Some(source), None) => Ok(Provider::of(&source)),
+            (None, Some(CredentialSource::Profile { file, .. }), Some(name)) => Ok(own(CredentialSource::Profile { file, name })),
+            (None, None, None) => of_chain().ok_or(AwsError::NoCredentials),
+            (None, _, Some(_)) => of_chain().ok_or(AwsError::NoProfiles),
+        };
+        Self { provider, region, sts_endpoint, chain, instance }
+    }
+
+    /// Returns the region of the entry, or else of the default chain.
+    ///
+    /// # Errors
+    /// A file of the chain cannot be read.
+    pub async fn region(&self) -> Result<Option<String>, CredentialsError> {
+        match &self.chain {
+            Some(chain) => Box::pin(chain.region()).await,
+            None => Ok(self.region.clone()),
         }
-        (None, _) => Err(AwsError::NoProfiles),
+    }
+
+    /// Returns the region of this EC2 instance, or `None` if the node may not ask for it.
+    ///
+    /// # Errors
+    /// The instance metadata service gave no region.
+    pub async fn instance_region(&self) -> Result<Option<String>, CredentialsError> {
+        let Some(source) = &self.instance else { return Ok(None) };
+        Provider::of(source).instance_region().await
+    }
+
+    /// Returns the URL of a service.
+    #[must_use]
+    pub fn endpoint(&self, service: Service, region: &str) -> String {
+        let of_node = self.sts_endpoint.clone().filter(|_| matches!(service, Service::Sts));
+        of_node.or_else(|| self.chain.as_ref()?.endpoint(service)).unwrap_or_else(|| aws::endpoint(service.as_str(), region))
     }
 }
 

@@ -5,13 +5,13 @@ use crate::budget::SharedBudget;
 use crate::metrics::Metrics;
 use crate::response::{Failure, Verdict, classify};
 use crate::settings::{SettingsError, unavailable};
-use crate::sign::Signer;
 use crate::{BACKLOG_HEADER, ForwardHandle, encode};
 use alerting::receivers::without_secrets;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
 use bytes::Bytes;
 use db_client::shards::{LedShard, Shards};
+use fetch::aws::Sigv4Signer;
 use fetch::{FetchError, Poster, SentSecrets};
 use meta::forwarding::Origin;
 use model::Timestamp;
@@ -36,11 +36,11 @@ pub(crate) struct Client {
     pub(crate) node: Arc<ForwardHandle>,
     pub(crate) settings: Destination,
     pub(crate) relabel: Relabel,
-    pub(crate) poster: Poster,
+    poster: Poster,
     pub(crate) workspace: String,
     pub(crate) metrics: Metrics,
     pub(crate) search_budget: SharedBudget,
-    signer: Option<Signer>,
+    signer: Option<Sigv4Signer>,
     in_flight_bytes: Semaphore,
     /// The sample that was accepted last.
     control: Mutex<Option<Arc<Batch>>>,
@@ -61,7 +61,10 @@ impl Client {
             relabel,
             poster: Poster::new(&node.fetcher, node.local.config(), origin == Origin::Api, settings.queue.requests_max),
             workspace: workspace.to_owned(),
-            signer: settings.sigv4.clone().map(|identity| Signer::new(node, identity)),
+            signer: settings
+                .sigv4
+                .clone()
+                .map(|identity| Sigv4Signer::new(node.local.config(), node.local.clock(), identity, &settings.http, origin == Origin::Api)),
             in_flight_bytes: Semaphore::new(IN_FLIGHT_BYTES_MAX),
             metrics: Metrics::new(workspace, &settings.name, &settings.public_url()),
             search_budget: SharedBudget::new(),
@@ -139,7 +142,7 @@ impl Client {
         };
         let exchange = Box::pin(async {
             let mut headers = match &self.signer {
-                Some(signer) => signer.sign(self, content_type, &body).await?,
+                Some(signer) => signer.sign(&self.poster, self.settings.url.expose(), content_type, &body).await?,
                 None => HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(content_type))]),
             };
             headers.insert(CONTENT_ENCODING, HeaderValue::from_static("snappy"));

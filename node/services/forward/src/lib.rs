@@ -11,7 +11,7 @@
 //! | `encode` | Both versions of the protocol |
 //! | `delivery` | Sending a batch until each sample is accepted, refused or held back |
 //! | `search`, `budget` | Finding the samples for which a request fails |
-//! | `client`, `response`, `sign` | One request |
+//! | `client`, `response` | One request |
 //! | [`status`] | The progress of all shards |
 
 mod batch;
@@ -26,7 +26,6 @@ mod response;
 mod search;
 mod sender;
 mod settings;
-mod sign;
 pub mod status;
 mod supervisor;
 

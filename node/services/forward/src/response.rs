@@ -4,7 +4,7 @@ use axum::http::Response;
 use bytes::Bytes;
 use egress::ConnectError;
 use fetch::FetchError;
-use fetch::aws::AwsError;
+use fetch::aws::SignError;
 use std::time::Duration;
 
 const WRITTEN_HEADERS: [&str; 2] = ["x-prometheus-remote-write-samples-written", "x-prometheus-remote-write-histograms-written"];
@@ -24,12 +24,17 @@ pub(crate) enum Failure {
     Misconfigured { message: String },
     #[error("the server does not confirm the samples, so it does not support protocol 2.0 (samples are kept; remove protobuf_message)")]
     NotVersion2,
-    #[error("sigv4: {0}")]
-    Aws(#[from] AwsError),
-    #[error("sigv4: {0}")]
-    Credentials(#[from] base::aws::CredentialsError),
-    #[error("sigv4: the region or the access key is malformed")]
-    Signature,
+    #[error(transparent)]
+    Signature(SignError),
+}
+
+impl From<SignError> for Failure {
+    fn from(error: SignError) -> Self {
+        match error {
+            SignError::Fetch(cause) => Self::Fetch(cause),
+            other => Self::Signature(other),
+        }
+    }
 }
 
 impl Failure {

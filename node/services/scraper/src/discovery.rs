@@ -127,7 +127,7 @@ pub fn discover(node: &Arc<ScraperHandle>, access: &Access, discovery: &Discover
         Discovery::Consul(_) | Discovery::Ec2(_) | Discovery::Docker(_) if *access != Access::Operator => {
             constant(Err(FetchError::Forbidden { rule: "a tenant may not use Consul, EC2 or Docker discovery" }.into()))
         }
-        Discovery::Consul(config) => service::discover(node, consul::Catalog::new(config), config.refresh_ms),
+        Discovery::Consul(config) => service::discover(node, consul::Catalog::new(node, config), config.refresh_ms),
         Discovery::Ec2(config) => service::discover(node, ec2::Instances::new(node, config), config.refresh_ms),
         Discovery::Docker(config) => service::discover(node, docker::Containers(config.clone().into()), config.refresh_ms),
         Discovery::Unsupported { key } => constant(Err(DiscoveryError::Unsupported { key: key.clone() })),

@@ -2,6 +2,7 @@
 
 use crate::support::http;
 use axum::Router;
+use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
@@ -14,7 +15,8 @@ pub(super) const SECRET: &str = "hunter2hunter2";
 const ZONES: &str = "<DescribeAvailabilityZonesResponse><availabilityZoneInfo><item><zoneName>eu-west-1a</zoneName>\
     <zoneId>euw1-az2</zoneId></item></availabilityZoneInfo></DescribeAvailabilityZonesResponse>";
 const ROLE: &str = "<AssumeRoleResponse><AssumeRoleResult><Credentials><AccessKeyId>ASSUMED</AccessKeyId>\
-    <SecretAccessKey>s</SecretAccessKey><SessionToken>of-role</SessionToken></Credentials></AssumeRoleResult></AssumeRoleResponse>";
+    <SecretAccessKey>s</SecretAccessKey><SessionToken>of-role</SessionToken>\
+    <Expiration>2100-01-01T00:00:00Z</Expiration></Credentials></AssumeRoleResult></AssumeRoleResponse>";
 const REFUSAL: &str = "<Response><Errors><Error><Code>Unavailable</Code><Message>hunter2hunter2</Message></Error></Errors></Response>";
 
 #[derive(Default)]
@@ -57,7 +59,8 @@ impl Servers {
     }
 }
 
-async fn respond(State(records): State<Arc<Mutex<Records>>>, method: Method, uri: Uri, headers: HeaderMap, body: String) -> Response {
+async fn respond(State(records): State<Arc<Mutex<Records>>>, method: Method, uri: Uri, headers: HeaderMap, body: Bytes) -> Response {
+    let body = String::from_utf8_lossy(&body);
     let header = |name: &str| headers.get(name).map_or("", |value| value.to_str().unwrap());
     let credentials = ["authorization", "x-amz-security-token", "x-consul-token"].map(header).join(" ");
     let request = format!("{method} {uri} {body} {credentials}");
@@ -75,6 +78,7 @@ async fn respond(State(records): State<Arc<Mutex<Records>>>, method: Method, uri
             let last = is_whole.then(|| service("127.0.0.11", "127.0.0.13", json!(["blue"]), "critical"));
             Value::from_iter([service("127.0.0.12", "", json!(["blue", "v1"]), "warning")].into_iter().chain(last)).to_string()
         }
+        "/" if body.contains("WithWebIdentity") => ROLE.replace("AssumeRole", "AssumeRoleWithWebIdentity"),
         "/" if body.contains("Action=AssumeRole") => ROLE.to_owned(),
         "/" if body.contains("Action=DescribeAvailabilityZones") => ZONES.to_owned(),
         "/" if body.contains("NextToken=second") => page("", if is_whole { &[22, 23] } else { &[22] }),
@@ -85,11 +89,11 @@ async fn respond(State(records): State<Arc<Mutex<Records>>>, method: Method, uri
         }
         "/latest/meta-data/placement/region" => "eu-west-1".to_owned(),
         "/latest/meta-data/iam/security-credentials/" => "monitoring\n".to_owned(),
-        "/latest/meta-data/iam/security-credentials/monitoring" => {
+        "/latest/meta-data/iam/security-credentials/monitoring" | "/container" => {
             json!({"AccessKeyId": "INSTANCE", "SecretAccessKey": SECRET, "Token": "of-instance", "Expiration": "2100-01-01T00:00:00Z"})
                 .to_string()
         }
-        "/_ping" => String::new(),
+        "/_ping" | "/write" | "/api/v2/alerts" => String::new(),
         path if path.ends_with("/containers/json") => containers(is_whole).to_string(),
         path if path.ends_with("/networks") => json!([{"Id": "n1", "Name": "back", "Scope": "local", "Labels": {"a.b": "c"}}]).to_string(),
         _ => return StatusCode::NOT_FOUND.into_response(),

@@ -3,7 +3,7 @@
 use super::refresh_ms;
 use crate::config::reader::{Reader, sections};
 use crate::config::{ConfigError, client};
-use crate::discovery::consul::Consul;
+use crate::discovery::consul::{Consul, TOKEN_HEADER};
 use crate::discovery::docker::{Daemon, Docker};
 use crate::discovery::ec2::Ec2;
 use crate::discovery::{Discovery, Filter};
@@ -62,7 +62,7 @@ fn consul_client(section: &Section<'_>, reader: &mut Reader<'_>) -> Result<HttpC
     if !token.is_empty() {
         let is_alone = section.node("authorization").is_none() && section.node("oauth2").is_none();
         section.ensure(is_alone, "token", "token excludes authorization and oauth2")?;
-        http.headers.push(("x-consul-token".to_owned(), Value::Inline(token.trim().into())));
+        http.headers.push((TOKEN_HEADER.to_owned(), Value::Inline(token.trim().into())));
     }
     Ok(http)
 }

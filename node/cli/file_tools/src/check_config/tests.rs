@@ -94,7 +94,7 @@ fn alertmanagers_are_checked_like_jobs() {
     let (code, output) = check(&[], &[("main.yml", main), ("token", "t"), ("found.yml", "- targets: [a.test]")]);
     assert_eq!((code, output.matches("WARNING").count()), (0, 3), "{output}");
     for expected in [
-        "line 3: sigv4 is not supported, so alerts are sent without a signature",
+        "line 3: only `flotilla prometheus` applies sigv4; other nodes send alerts without a signature",
         "line 3: nomad_sd_configs is not supported, so its Alertmanagers get no alerts",
         "line 4: this proxy_url is not supported, so the Alertmanagers of this entry get no alerts",
     ] {

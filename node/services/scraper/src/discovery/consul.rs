@@ -2,6 +2,8 @@
 
 use super::poll::unread;
 use super::service::{Refresh, Service, ServiceError};
+use crate::ScraperHandle;
+use base::config::CredentialVariables;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use scrape_config::discovery::TargetGroup;
@@ -22,8 +24,12 @@ pub(super) struct Catalog {
 }
 
 impl Catalog {
-    pub(super) fn new(config: &Consul) -> Self {
-        Self { config: Arc::new(config.clone()), datacenter: config.datacenter.clone(), known: BTreeMap::new(), failure: None }
+    pub(super) fn new(node: &ScraperHandle, config: &Consul) -> Self {
+        let mut config = config.clone();
+        if let Some(variables) = CredentialVariables::read(node.local.config()) {
+            config.apply_environment(|name| variables.get(name).map(str::to_owned));
+        }
+        Self { datacenter: config.datacenter.clone(), config: Arc::new(config), known: BTreeMap::new(), failure: None }
     }
 
     async fn instances(&self, refresh: &Refresh, service: String) -> Result<TargetGroup, ServiceError> {

@@ -3,12 +3,13 @@
 use super::service::{Refresh, Service, ServiceError};
 use crate::ScraperHandle;
 use axum::http::StatusCode;
-use base::aws::{self, Credentials, Provider, Query, RoleCache};
+use base::aws::{self, Credentials, Query, RoleCache};
 use bytes::Bytes;
 use egress::ConnectError;
-use fetch::aws::{AwsError, provider, signed_headers};
+use fetch::aws::{AwsAccess, signed_headers};
 use fetch::{FetchError, Get};
 use futures::future::BoxFuture;
+use scrape_config::destination::AwsIdentity;
 use scrape_config::discovery::TargetGroup;
 use scrape_config::discovery::ec2::{self, Ec2, ZoneIds};
 use std::sync::Arc;
@@ -19,8 +20,8 @@ const ZONES_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Instances {
     config: Arc<Ec2>,
-    provider: Result<Arc<Provider>, AwsError>,
-    /// Empty until the instance metadata service has named it.
+    access: AwsAccess,
+    /// Empty until the environment or the instance metadata service has named it.
     region: String,
     role: RoleCache,
     /// Empty until a request has succeeded. They are then kept, so that a failure changes no label.
@@ -37,10 +38,11 @@ struct Call<'a> {
 
 impl Instances {
     pub(super) fn new(node: &ScraperHandle, config: &Ec2) -> Self {
-        let provider = provider(node.local.config(), node.local.clock(), config.keys.as_ref(), &config.profile);
+        let Ec2 { region, keys, profile, role_arn, external_id, .. } = config.clone();
+        let identity = AwsIdentity { region, keys, profile, role_arn, external_id };
         Self {
             config: Arc::new(config.clone()),
-            provider,
+            access: AwsAccess::new(node.local.config(), node.local.clock(), &identity, false),
             region: config.region.clone(),
             role: RoleCache::default(),
             zones: Arc::default(),
@@ -49,8 +51,10 @@ impl Instances {
 
     async fn groups(&mut self, refresh: &Refresh) -> Result<Vec<TargetGroup>, ServiceError> {
         if self.region.is_empty() {
-            let source = refresh.node.local.config().aws.credentials.as_ref().ok_or(ServiceError::NoRegion)?;
-            self.region = Provider::of(source).instance_region().await?.ok_or(ServiceError::NoRegion)?;
+            self.region = match self.access.region().await? {
+                Some(region) => region,
+                None => self.access.instance_region().await?.ok_or(ServiceError::NoRegion)?,
+            };
         }
         let credentials = &*self.credentials(refresh).await?;
         if self.zones.is_empty() {
@@ -84,7 +88,7 @@ impl Instances {
 
     /// Returns the credentials of the entry or the node, or those of the role that they assume.
     async fn credentials(&self, refresh: &Refresh) -> Result<Arc<Credentials>, ServiceError> {
-        let provider = &self.provider.clone()?;
+        let provider = &self.access.provider.clone()?;
         if self.config.role_arn.is_empty() {
             return Ok(provider.credentials().await?);
         }
@@ -98,11 +102,8 @@ impl Instances {
     /// Returns the body of a 200 response.
     async fn send(&self, refresh: &Refresh, Call { service, action, form, credentials }: Call<'_>) -> Result<Bytes, ServiceError> {
         let invalid = |setting| ServiceError::Request { request: action.to_owned(), cause: ConnectError::Invalid { setting }.into() };
-        let endpoint = match service {
-            aws::Service::Sts => refresh.node.local.config().aws.sts_endpoint.clone(),
-            _ => self.config.endpoint.as_ref().map(|url| url.expose().to_owned()),
-        };
-        let endpoint = endpoint.unwrap_or_else(|| aws::endpoint(service.as_str(), &self.region));
+        let of_entry = self.config.endpoint.as_ref().filter(|_| matches!(service, aws::Service::Ec2));
+        let endpoint = of_entry.map_or_else(|| self.access.endpoint(service, &self.region), |url| url.expose().to_owned());
         let url = egress::parse_url(&endpoint).ok_or_else(|| invalid("region"))?;
         let request = Query { service, region: &self.region, url: &url, content_type: aws::FORM_TYPE, body: form.as_bytes() };
         let headers =
@@ -126,7 +127,7 @@ impl Service for Instances {
     fn list<'a>(&'a mut self, refresh: &'a Refresh) -> BoxFuture<'a, Result<Vec<TargetGroup>, ServiceError>> {
         Box::pin(async move {
             let result = self.groups(refresh).await;
-            if let (Err(ServiceError::Refused { status: 400..500, code, .. }), Ok(provider)) = (&result, &self.provider) {
+            if let (Err(ServiceError::Refused { status: 400..500, code, .. }), Ok(provider)) = (&result, &self.access.provider) {
                 // The credentials may have expired or been revoked.
                 self.role.clear().await;
                 provider.discard_if_expired(code);

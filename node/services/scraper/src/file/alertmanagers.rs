@@ -2,6 +2,8 @@
 //!
 //! Every node that has the file does so. A new leader therefore knows them at once, even while their discovery fails.
 
+mod signed;
+
 use super::OWNER;
 use crate::ScraperHandle;
 use crate::definitions::Problem;
@@ -147,6 +149,9 @@ fn destinations(node: &ScraperHandle, alerting: &Alerting, urls: &[BTreeSet<Stri
 }
 
 fn client(node: &ScraperHandle, entry: &Entry) -> Post {
+    if let Some(identity) = &entry.sigv4 {
+        return signed::client(node, identity, &entry.http);
+    }
     let parts = Arc::new((node.fetcher().clone(), node.caller(&Access::Operator), entry.http.clone()));
     Arc::new(move |url, body| {
         let parts = Arc::clone(&parts);

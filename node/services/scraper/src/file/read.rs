@@ -59,7 +59,9 @@ pub(super) fn config(path: &Path, node: &NodeConfig, inputs: &mut Inputs) -> Res
     check_workspace(&node.scrape.workspace).map_err(|error| FileError::new(path, format_args!("--scrape.workspace: {error}")))?;
     let (bytes, directory) = (inputs.read(path)?, directory_of(path)?);
     let QueryFeatures { native_histograms, extra_scrape_metrics, .. } = node.query.features;
-    let global = if node.prometheus_compat { Global::with_features(native_histograms, extra_scrape_metrics) } else { Global::lenient() };
+    let mut global =
+        if node.prometheus_compat { Global::with_features(native_histograms, extra_scrape_metrics) } else { Global::lenient() };
+    global.signs_alerts = node.replacement.is_some();
     let config = Config::parse_with(&bytes, Author::Operator { directory: &directory }, global);
     let mut config = config.map_err(|error| FileError::new(path, error))?;
     config.expand_environment(|name| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned()));
