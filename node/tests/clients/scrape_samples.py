@@ -6,14 +6,11 @@ The node exporter, the blackbox exporter and this script listen on the next thre
 
 import json
 import os
-import struct
 import subprocess
 import sys
 import tempfile
 import threading
 import time
-import urllib.parse
-import urllib.request
 from collections.abc import Callable
 from contextlib import ExitStack
 from http.server import ThreadingHTTPServer
@@ -22,27 +19,10 @@ from typing import Any
 
 import prometheus_client as client
 from common import bound, eventually
+from scraping import PROTOBUF, get, message, values, varint
 
-PROTOBUF = "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited"
 FIXED_JOBS = 'job=~"python.*|protobuf.*"'
 JOBS = 10
-
-
-def varint(number: int) -> bytes:
-    return bytes([number]) if number < 0x80 else bytes([number & 0x7F | 0x80]) + varint(number >> 7)
-
-
-def message(*fields: tuple[int, int | float | bytes]) -> bytes:
-    """Encodes protobuf. Signed integers must be in zigzag encoding already."""
-    encoded = b""
-    for number, value in fields:
-        if isinstance(value, bytes):
-            encoded += varint(number << 3 | 2) + varint(len(value)) + value
-        elif isinstance(value, float):
-            encoded += varint(number << 3 | 1) + struct.pack("<d", value)
-        else:
-            encoded += varint(number << 3) + varint(value)
-    return encoded
 
 
 def protobuf_body() -> bytes:
@@ -94,19 +74,6 @@ def instrument(registry: client.CollectorRegistry) -> client.Gauge:
     gauge.labels("kept").set(float("nan"))
     gauge.labels("ending").set(float("-inf"))
     return gauge
-
-
-def get(url: str, path: str, **parameters: str) -> Any:
-    try:
-        with urllib.request.urlopen(f"{url}/api/v1/{path}?{urllib.parse.urlencode(parameters)}") as response:
-            return json.load(response)["data"]
-    except OSError:
-        return None
-
-
-def values(url: str, query: str) -> dict[str, Any]:
-    result = (get(url, "query", query=query) or {"result": []})["result"]
-    return {json.dumps(series["metric"], sort_keys=True): (series.get("value") or series["histogram"])[1] for series in result}
 
 
 def exemplars(url: str) -> dict[str, Any]:

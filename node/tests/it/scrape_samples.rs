@@ -1,6 +1,7 @@
-//! Real exporters are scraped beside a real Prometheus, and the series are compared.
+//! Real exporters and generated targets are scraped beside a real Prometheus, and the series are compared.
 
 use crate::support::peers::run_script;
+use crate::support::scrape::{flag, write};
 use crate::support::{Up, free_ports};
 
 /// Prometheus listens on `port`, and the exporters of `scrape_samples.py` on the three ports after it.
@@ -36,4 +37,13 @@ fn real_exporters_give_the_series_that_prometheus_stores() {
     std::fs::write(&file, config(port)).unwrap();
     let up = Up::ready(1, &dir, &["--self-metrics.interval=0", &format!("--scrape.config-file={}", file.display())]);
     run_script("scrape_samples.py", &up, &[("PORT", &port.to_string()), ("CONFIG", file.to_str().unwrap())]);
+}
+
+#[test]
+#[ignore = "needs FLOTILLA_CLIENTS"]
+fn mutated_responses_and_certificates_give_the_results_of_prometheus() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = write(&dir, "prometheus.yml", "{}");
+    let up = Up::ready(1, &dir, &["--self-metrics.interval=0", &flag(&file)]);
+    run_script("scrape_mutations.py", &up, &[("PORT", &free_ports(1).to_string()), ("CONFIG", file.to_str().unwrap())]);
 }

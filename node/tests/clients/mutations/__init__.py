@@ -1,0 +1,1 @@
+"""Generates the targets of scrape_mutations.py."""
