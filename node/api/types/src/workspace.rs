@@ -125,9 +125,13 @@ pub struct Dashboard {
 
 /// The result of uploading a dashboard.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Uploaded {
     /// The metric names and patterns that it reads.
     pub selectors: usize,
     /// The expressions that could not be analyzed.
     pub unparsed: Vec<Unparsed>,
+    /// The panels that the viewer cannot show. Older nodes omit the field.
+    #[serde(default)]
+    pub unsupported_panels: Vec<documents::dashboards::UnsupportedPanel>,
 }

@@ -4,8 +4,11 @@
 //! attachment is the JSON model, compressed with zlib, in base64.
 
 mod selectors;
+mod support;
+mod v2;
 
 pub use selectors::{Dashboard, NotADashboard};
+pub use support::UnsupportedPanel;
 
 use crate::{Change, Document, Kind};
 use base64::Engine;
@@ -42,7 +45,7 @@ const BUILT_IN_FILES: [(&str, &str); 6] = built_in_files!("alerting", "overview"
 /// These are not stored, so they always match the metrics of this binary.
 static BUILT_IN: LazyLock<BTreeMap<&str, Document>> = LazyLock::new(|| {
     let document = |(name, file): (&'static str, &str)| {
-        let Parsed { dashboard, attachment } =
+        let Parsed { dashboard, attachment, .. } =
             Parsed::new(file.as_bytes(), Origin { kind: OriginKind::BuiltIn, location: String::new() }).ok()?;
         Some((name, Document { text: json!(dashboard).to_string(), attachment, modified_ms: 0 }))
     };
@@ -124,6 +127,8 @@ pub enum FileError {
 pub struct Parsed {
     /// Its selectors and details.
     pub dashboard: Dashboard,
+    /// The panels that the viewer of this binary cannot show. The list is not stored.
+    pub unsupported_panels: Vec<UnsupportedPanel>,
     attachment: Option<String>,
 }
 
@@ -138,18 +143,17 @@ impl Parsed {
         }
         let json: Value = serde_json::from_str(&yaml::decode(file)?)?;
         let root = model(&json)?;
-        let short = |value: &Value| value.as_str().map(|text| text.chars().take(TEXT_CHARS_MAX).collect::<String>());
         let mut dashboard = Dashboard::analyze(root)?;
         dashboard.details = Some(Details {
             title: short(&root["title"]).unwrap_or_default(),
             uid: short(&root["uid"]).or_else(|| short(&json["metadata"]["name"])).unwrap_or_default(),
-            tags: root["tags"].as_array().into_iter().flatten().filter_map(short).take(TAGS_MAX).collect(),
+            tags: items(&root["tags"]).filter_map(short).take(TAGS_MAX).collect(),
             origin,
             digest: Version::of(file).0,
         });
         let mut compressed = Vec::new();
         ZlibEncoder::new(root.to_string().as_bytes(), Compression::default()).read_to_end(&mut compressed)?;
-        Ok(Self { dashboard, attachment: Some(STANDARD.encode(compressed)) })
+        Ok(Self { dashboard, unsupported_panels: support::unsupported_panels(root), attachment: Some(STANDARD.encode(compressed)) })
     }
 
     /// Keeps only the selectors, as feature level 9 does.
@@ -164,6 +168,14 @@ impl Parsed {
         let text = Some(json!(self.dashboard).to_string());
         Change { attachment: self.attachment.clone(), ..Change::new(Kind::Dashboard, name, text, precondition) }
     }
+}
+
+fn short(value: &Value) -> Option<String> {
+    value.as_str().map(|text| text.chars().take(TEXT_CHARS_MAX).collect())
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
 }
 
 /// Returns the details in a document, unless it has only selectors.

@@ -71,7 +71,7 @@ impl Dashboards<'_> {
         let parsed = self.parse(body).await?;
         self.check_changeable(name, self.stored(name).await?.or_else(|| built_in(self.workspace, name)).as_ref())?;
         self.change(parsed.change(name, precondition)).await.map_err(failed)?;
-        Ok(uploaded(name, &parsed.dashboard, None))
+        Ok(uploaded(name, parsed, None))
     }
 
     /// Stores only the selectors if the model cannot be stored, because they protect metrics from cost plans.
@@ -87,7 +87,7 @@ impl Dashboards<'_> {
                 Some(format!("dashboard {name:?} counts as a reader, but cannot be viewed: {error}"))
             }
         };
-        Ok(uploaded(name, &parsed.dashboard, warning))
+        Ok(uploaded(name, parsed, warning))
     }
 
     pub(super) async fn delete(&self, name: &str, precondition: Precondition) -> Result<Response, ApiError> {
@@ -137,11 +137,13 @@ fn summary(node: &ScraperHandle, workspace: &str, name: String, document: &Docum
     Ok(DashboardSummary { reader, title, uid, tags, read_only: is_read_only(node, workspace, origin.kind), origin, viewable })
 }
 
-fn uploaded(name: &str, dashboard: &Dashboard, warning: Option<String>) -> Response {
+fn uploaded(name: &str, parsed: Parsed, warning: Option<String>) -> Response {
+    let Parsed { dashboard, unsupported_panels, .. } = parsed;
     rule_lists::success(
         json!(Uploaded {
             selectors: dashboard.selectors.len(),
-            unparsed: Unparsed::list(Source::Dashboard, name, dashboard.unparsed.clone())
+            unparsed: Unparsed::list(Source::Dashboard, name, dashboard.unparsed),
+            unsupported_panels
         }),
         warning,
     )

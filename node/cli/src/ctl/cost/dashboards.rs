@@ -8,9 +8,10 @@ use crate::ctl::rules::in_file;
 use api_types::workspace::{DashboardList, DashboardSummary, Uploaded};
 use axum::http::Method;
 use base::client::escape;
-use documents::dashboards::{FILE_BYTES_MAX, FileError};
+use documents::dashboards::{FILE_BYTES_MAX, FileError, UnsupportedPanel};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::path::PathBuf;
 
 const ROUTE: &str = "dashboards";
@@ -101,7 +102,10 @@ pub(super) async fn upload(workspace: &Workspace<'_>, route: &str, files: &[Path
             return Err(in_file(path, FileError::TooLarge));
         }
         let data = workspace.caller.put(&path_of(workspace, route, &name), &dashboard).await.map_err(|error| in_file(path, error))?;
-        let Uploaded { selectors, unparsed } = decode(&data)?;
+        let Uploaded { selectors, unparsed, unsupported_panels } = decode(&data)?;
+        for UnsupportedPanel { title, needs } in unsupported_panels {
+            writeln!(std::io::stderr().lock(), "warning: dashboard {name:?} cannot show panel {title:?}, which needs {}", escaped(&needs))?;
+        }
         lines.push(format!("uploaded dashboard {name:?} with {selectors} selector(s)"));
         lines.extend(unparsed.iter().map(|one| format!("  cannot parse {}: {}", escaped(&one.expression), escaped(&one.error))));
         uploaded.push(json!({"name": name, "selectors": selectors, "unparsed": data["unparsed"]}));

@@ -1,6 +1,6 @@
 //! The selectors of uploaded Grafana dashboards. A dashboard that is opened only during incidents leaves no queries to observe.
 
-use crate::dashboards::Details;
+use crate::dashboards::{Details, items, v2};
 use metric_usage::analysis::Analysis;
 use metric_usage::{Fact, Names};
 use serde::{Deserialize, Serialize};
@@ -36,14 +36,18 @@ impl Dashboard {
     /// See [`NotADashboard`].
     pub fn analyze(json: &Value) -> Result<Self, NotADashboard> {
         let root = model(json)?;
-        let objects = objects(root);
+        let stored = objects(root);
+        let resources = stored.iter().copied().filter_map(|object| object.get("variables")).flat_map(items);
+        let variables: Vec<Value> = resources.filter(|resource| resource["spec"]["name"].is_string()).map(v2::variable).collect();
+        let objects: Vec<&Object> = stored.iter().copied().chain(variables.iter().filter_map(Value::as_object)).collect();
         let numbers = objects.iter().copied().filter_map(numeric_variable).collect();
         let mut analysis = Analysis::default();
-        for object in objects.iter().copied() {
+        for (index, object) in objects.iter().copied().enumerate() {
             if let Some(expr) = text(object, "expr").filter(|_| !datasource_type(object).contains("loki")) {
                 analysis.add_with_variables(expr, &numbers);
             }
-            for query in VARIABLE_QUERIES.iter().filter_map(|name| text(object, name)) {
+            // A translated variable repeats a query of the stored objects.
+            for query in VARIABLE_QUERIES.iter().filter_map(|name| text(object, name)).filter(|_| index < stored.len()) {
                 add_variable_query(&mut analysis, query, &numbers);
             }
             if let Some(selector) = series_query(object) {
@@ -82,12 +86,13 @@ pub(crate) fn model(json: &Value) -> Result<&Value, NotADashboard> {
 type Object = Map<String, Value>;
 
 /// Returns all objects at any depth, so that rows, annotations and every version of the schema are covered.
+/// Leaves out the Loki queries of the V2 schema.
 fn objects(root: &Value) -> Vec<&Object> {
     let (mut found, mut open) = (Vec::new(), vec![root]);
     while let Some(value) = open.pop() {
         match value {
-            Value::Array(items) => open.extend(items.iter().rev()),
-            Value::Object(object) => {
+            Value::Array(list) => open.extend(list.iter().rev()),
+            Value::Object(object) if v2::plugin(value) != "loki" || !object.contains_key("spec") => {
                 found.push(object);
                 open.extend(object.values());
             }
@@ -191,6 +196,21 @@ mod tests {
         for expr in ["rate($metric[5m])", "$whole"] {
             assert_eq!(read(expr), "first of_default of_named second third *", "{expr}");
         }
+    }
+
+    #[test]
+    fn v2_variables_and_data_sources_are_read() {
+        let query = |group: &str, spec: Value| json!({"kind": "DataQuery", "group": group, "spec": spec});
+        let json = json!({"spec": {
+            "elements": {"a": query("prometheus", json!({"expr": "sum(nested) > $limit"})), "b": query("loki", json!({"expr": "a |= b"}))},
+            "variables": [
+                {"kind": "CustomVariable", "spec": {"name": "limit", "query": "1,2"}},
+                {"kind": "QueryVariable", "spec": {"name": "s", "query": query("prometheus", json!({"query": "series"}))}},
+            ],
+        }});
+        let analysis = Dashboard::analyze(&json).unwrap().into_analysis();
+        assert_eq!(shown(&analysis.demands), "nested(le) series");
+        assert_eq!(analysis.unparsed, []);
     }
 
     #[test]
