@@ -20,4 +20,8 @@ export default ts.config(
       ],
     },
   },
+  {
+    files: ["src/**"],
+    rules: { "no-restricted-properties": ["error", { object: "Date", property: "now", message: "Use serverNowMs of lib/clock." }] },
+  },
 );

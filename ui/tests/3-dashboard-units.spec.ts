@@ -188,7 +188,7 @@ test("old rows and repeats are laid out without overlaps", () => {
     "(a|b|c) 0,8,24",
   ]);
   expect(() => readDashboard({ panels: [null] })).toThrow('"panels" must be a list of objects');
-  expect(() => readDashboard({ elements: {} })).toThrow("V2");
+  expect(() => readDashboard({ elements: {} })).toThrow('"layout" is missing');
 });
 
 test("a last value is that of the end of the range", () => {

@@ -115,8 +115,10 @@ test("only visible panels query, also at a refresh", async ({ page }) => {
   });
   const shown = async () => Number(await tile(page, "Top").locator(".reading").textContent());
   const first = await shown();
+  // The server's time is known to two seconds.
+  await expect.poll(() => machine.valueOf("vector(time())")).toBeGreaterThan(first + 3);
   await page.clock.fastForward("01:00:00");
-  await expect.poll(shown).toBeGreaterThanOrEqual(first + 3600);
+  await expect.poll(shown).toBeGreaterThan(first);
   expect(queries).not.toContain("2");
   await tile(page, "Bottom").scrollIntoViewIfNeeded();
   await expect(tile(page, "Bottom").locator("li")).toHaveText(["6: 6 (75%)", "2: 2 (25%)"]);

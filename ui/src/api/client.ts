@@ -1,3 +1,4 @@
+import { browserNowMs, observeServerTime } from "../lib/clock";
 import { getAuthorization, markRefused } from "./credentials";
 
 export { getAuthorization };
@@ -68,9 +69,13 @@ export async function send(
   if (json !== undefined) headers.set("Content-Type", "application/json");
   if (yaml !== undefined) headers.set("Content-Type", "application/yaml");
   const body = form ? encode({ ...stale, ...form }) : json === undefined ? (yaml ?? file) : JSON.stringify(json);
-  const response = await fetch(url, { method: method ?? (body === undefined ? "GET" : "POST"), headers, body, signal }).catch(() => {
+  // A response from the browser's cache would have an old date.
+  const request: RequestInit = { method: method ?? (body === undefined ? "GET" : "POST"), headers, body, signal, cache: "no-store" };
+  const sentMs = browserNowMs();
+  const response = await fetch(url, request).catch(() => {
     throw new ApiError(`Cannot reach the node at ${url.host}.`, 0);
   });
+  observeServerTime(response.headers, sentMs, browserNowMs());
   if (response.ok) return response;
   if (credentials && /^(ExpiredToken|UnrecognizedClient)/.test(response.headers.get("x-amzn-errortype") ?? "")) markRefused(credentials);
   const [text, { status }] = [await response.text(), response];

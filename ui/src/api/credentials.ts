@@ -1,6 +1,8 @@
 // A session has two parts. One is in an HttpOnly cookie, and the other is here in `localStorage`, where all tabs find it. Neither works
 // alone. If the node cannot issue a session, the key or token itself is kept in `sessionStorage`, for one tab.
 
+import { browserNowMs } from "../lib/clock";
+
 /** Clusters behind different path prefixes share the storage. */
 const scope = new URL("../", location.href).pathname;
 const SHARED = `flotilla.session.${scope}`;
@@ -41,7 +43,7 @@ export function getAuthorization(): string | null {
 /** Says why the stored credentials are no longer used. */
 export function endNotice(): string | undefined {
   if (!stored() || getAuthorization()) return undefined;
-  return Date.now() >= (sessionExpiry() ?? Infinity) ? "Your session has expired." : "Your session has ended.";
+  return browserNowMs() >= (sessionExpiry() ?? Infinity) ? "Your session has expired." : "Your session has ended.";
 }
 
 export function onCredentialsChange(listener: () => void) {
@@ -61,7 +63,7 @@ let expiryTimer: number | undefined;
 /** Timers stand still while a computer sleeps, so this looks at the clock at least every ten seconds. */
 function watchExpiry() {
   clearTimeout(expiryTimer);
-  const [authorization, left] = [getAuthorization(), (sessionExpiry() ?? Infinity) - Date.now()];
+  const [authorization, left] = [getAuthorization(), (sessionExpiry() ?? Infinity) - browserNowMs()];
   if (!authorization || left === Infinity) return;
   if (left <= 0) markRefused(authorization);
   else expiryTimer = window.setTimeout(watchExpiry, Math.min(left, 10_000));

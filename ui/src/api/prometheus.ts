@@ -1,4 +1,5 @@
 import { useQuery } from "@tanstack/react-query";
+import { serverNowMs } from "../lib/clock";
 import type { Labels } from "../lib/format";
 import { fetchJson, path, type Params } from "./client";
 
@@ -73,7 +74,7 @@ export async function runQuery(workspace: string, params: Params, limit: number,
 }
 
 /** Returns a range that is aligned to its step. */
-export function rangeOf(seconds: number, end = Date.now() / 1000, step = Math.max(1, Math.ceil(seconds / 240))): Range {
+export function rangeOf(seconds: number, end = serverNowMs() / 1000, step = Math.max(1, Math.ceil(seconds / 240))): Range {
   const last = Math.floor(end / step) * step;
   return { start: last - Math.ceil(seconds / step) * step, end: last, step };
 }

@@ -1,3 +1,4 @@
+import { browserNowMs } from "../lib/clock";
 import { ApiError, fetchData, send } from "./client";
 import { forgetCredentials, keepInTab, keepSession, sessionExpiry } from "./credentials";
 
@@ -13,7 +14,7 @@ const isRefusal = (error: unknown) => error instanceof ApiError && error.status 
 
 /** Shares a session with all tabs, after checking that the browser has kept its cookie. */
 export async function adopt({ authorization, expiresInMs }: NewSession) {
-  const expiresAt = Date.now() + expiresInMs;
+  const expiresAt = browserNowMs() + expiresInMs;
   await send("access/caller", { authorization }).catch((error: unknown) => {
     if (isRefusal(error)) throw new Error("The session was not accepted. Allow cookies for this site, and try again.");
   });

@@ -9,6 +9,7 @@ import { Denied } from "../components/Denied";
 import { ClusterVerdict, StaleReadsBanner, WorkspaceVerdict } from "../components/Health";
 import { followLink } from "../components/Link";
 import { Empty, Loading } from "../components/Loaded";
+import { toServerMs } from "../lib/clock";
 import { pageHref, setParams, usePage, useParams } from "../lib/url";
 import { ErrorBoundary } from "./ErrorBoundary";
 import logo from "./logo.svg";
@@ -111,7 +112,9 @@ function Account() {
       <Text component="div" size="xs" c="dimmed" title={principal ?? undefined} style={{ overflowWrap: "anywhere" }}>
         <div>{person ?? name}</div>
         {role && <div>Role {role}</div>}
-        {principal && <div>{expiry ? `Until ${new Date(expiry).toLocaleString([], EXPIRY_FORMAT)}` : "Signed in for this tab"}</div>}
+        {principal && (
+          <div>{expiry ? `Until ${new Date(toServerMs(expiry)).toLocaleString([], EXPIRY_FORMAT)}` : "Signed in for this tab"}</div>
+        )}
       </Text>
       {principal && (
         <Button size="xs" variant="default" loading={leave.isPending} onClick={() => leave.mutate()}>

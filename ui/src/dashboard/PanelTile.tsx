@@ -16,9 +16,11 @@ import { HeatmapPanel } from "./panels/HeatmapPanel";
 import { BarGauge, Gauge, Pie, Stat } from "./panels/Readings";
 import { TablePanel } from "./panels/TablePanel";
 import { TimeSeries } from "./panels/TimeSeries";
-import { requestsOf, type Request } from "./requests";
+import { fitRateInterval } from "./rateInterval";
+import { requestsOf, type PanelRequest, type Request } from "./requests";
 import { Links, RichText } from "./RichText";
 import { supported, Unsupported, type Panel, type Position } from "./schema";
+import { requireSupported } from "./support";
 import { Tile, useVisibility } from "./Tile";
 import { transform } from "./transforms";
 import type { View } from "./useView";
@@ -39,14 +41,15 @@ const BODIES: Record<string, ComponentType<Content>> = {
 };
 
 function prepare(given: Panel) {
-  if (given.libraryPanel && !given.targets) throw new Unsupported(`Grafana's library panel "${given.libraryPanel.name ?? given.title}"`);
+  requireSupported(given);
   const panel = upgrade(given);
   return { panel, Body: supported(BODIES, panel.type, "panel type") };
 }
 
 /** Part of a result would give wrong sums and stacks, so a panel fails if one of its queries fails or is cut. */
-async function load(workspace: string, panel: Panel, scope: Scope, requests: Request[], signal: AbortSignal) {
-  const run = async (request: Request) => {
+async function load(workspace: string, panel: Panel, scope: Scope, requests: PanelRequest[], view: View, signal: AbortSignal) {
+  const run = async (planned: PanelRequest) => {
+    const request = { ...planned, query: await fitRateInterval(planned.expr, planned.scope, view.measureInterval) };
     const { query, range, time, refId } = request;
     const [params, limit] = time === undefined ? [range, SERIES_MAX.range] : [{ time }, SERIES_MAX.instant];
     const { series, isCut, warnings } = await runQuery(workspace, { query, ...params }, limit, signal);
@@ -95,7 +98,7 @@ export const PanelTile = memo(function PanelTile({ panel, scope, position, view 
   const subject = JSON.stringify([useId(), view.choice, [...scope.values()].map(({ repeatedFor }) => repeatedFor)]);
   const result = useQuery({
     queryKey: ["dashboard", "panel", subject, view.loadedMs, panel],
-    queryFn: plan instanceof Error ? skipToken : ({ signal }) => load(workspace, plan.panel, scope, plan.requests, signal),
+    queryFn: plan instanceof Error ? skipToken : ({ signal }) => load(workspace, plan.panel, scope, plan.requests, view, signal),
     enabled: isVisible && !(plan instanceof Error),
     placeholderData: (last, query) => (query?.queryKey[2] === subject ? last : undefined),
     staleTime: Infinity,
@@ -116,7 +119,7 @@ export const PanelTile = memo(function PanelTile({ panel, scope, position, view 
       title={interpolateText(panel.title + (times && !panel.hideTimeOverride ? ` (${times})` : ""), scope)}
       position={position}
       about={about}
-      href={requests instanceof Error ? undefined : queryHref(requests, panel.type)}
+      href={requests instanceof Error ? undefined : queryHref(result.data?.answers.map(({ request }) => request) ?? requests, panel.type)}
       isSmall={["stat", "singlestat", "gauge"].includes(panel.type) && position.w <= 6}
       isBusy={!(plan instanceof Error) && (result.isPending || result.isPlaceholderData)}
     >

@@ -15,8 +15,8 @@ const DROPPED = new Set(["script", "style", "iframe", "object", "svg", "noscript
 export function SafeLink({ url, children }: { url: string; children: ReactNode }) {
   const [, uid, search] = /^\.?\/?d\/([\w-]+)[^?]*\??(.*)$/s.exec(url) ?? [];
   if (uid) {
-    const times = [...new URLSearchParams(location.search), ...new URLSearchParams(search)].filter(
-      ([name]) => name === "from" || name === "to",
+    const times = [...new URLSearchParams(location.search), ...new URLSearchParams(search)].filter(([name]) =>
+      ["from", "to", "timezone"].includes(name),
     );
     const variables = [...new URLSearchParams(search)].filter(([name]) => name.startsWith("var-"));
     return (

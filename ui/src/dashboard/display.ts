@@ -1,7 +1,7 @@
 import { paletteColor } from "../graph/lines";
 import { colorOf, schemeColor } from "./colors";
 import type { Cell, Field, Frame } from "./frames";
-import { interpolateText, withValues, type Scope } from "./interpolate";
+import { interpolateText, timeZoneIn, withValues, type Scope } from "./interpolate";
 import { numberOf, own, regexOf, supported, type FieldConfig, type Mapping, type MappingResult, type Panel } from "./schema";
 import { formatUnit, isDateUnit } from "./units";
 
@@ -12,6 +12,7 @@ export interface StyledField extends Field {
   min: number;
   max: number;
   paletteColor: string;
+  timeZone?: string;
 }
 
 export interface StyledFrame extends Frame {
@@ -49,7 +50,7 @@ function configOf(field: Field, { defaults, overrides }: NonNullable<Panel["fiel
     for (const { id, value } of properties) {
       config = id.startsWith("custom.")
         ? { ...config, custom: { ...config.custom, [id.slice("custom.".length)]: value } }
-        : { ...config, [id]: value };
+        : { ...config, [id]: id === "mappings" && Array.isArray(value) ? [...value, ...(config.mappings ?? [])] : value };
     }
   }
   return field.type === "time" && !isDateUnit(config.unit) ? { ...config, unit: "dateTimeAsIso" } : config;
@@ -79,6 +80,7 @@ export function styleFrames(frames: Frame[], panel: Pick<Panel, "fieldConfig">, 
       ...field,
       ...(config.displayName && { name: interpolateText(config.displayName, withFieldVariables(scope, field)), original: field.name }),
       config,
+      timeZone: timeZoneIn(scope),
       min: numberOf(config.min) ?? extent.min,
       max: numberOf(config.max) ?? own({ percent: 100, percentunit: 1 }, config.unit ?? "") ?? extent.max,
       paletteColor: paletteColor(field.type === "number" ? count++ : 0),
@@ -90,7 +92,7 @@ export function styleFrames(frames: Frame[], panel: Pick<Panel, "fieldConfig">, 
 function mapped(cell: Cell, number: number, mapping: Mapping): MappingResult | undefined {
   switch (mapping.type) {
     case "value":
-      return own(mapping.options, String(cell));
+      return cell === null ? undefined : own(mapping.options, String(cell));
     case "range":
       return number >= (mapping.options.from ?? -Infinity) && number <= (mapping.options.to ?? Infinity)
         ? mapping.options.result
@@ -119,10 +121,14 @@ export function thresholdsOf({ config: { thresholds }, min, max }: StyledField) 
 
 export const fractionOf = ({ min, max }: StyledField, value: number) => Math.min(1, Math.max(0, (value - min) / (max - min))) || 0;
 
-function colorAt(field: StyledField, value: number, mode: string): string | undefined {
+/** NaN has the color of the lowest values. */
+export function colorAt(field: StyledField, value: number): string | undefined {
+  const mode = field.config.color?.mode ?? "thresholds";
   if (mode === "fixed" || mode === "shades") return colorOf(field.config.color?.fixedColor);
   if (mode.startsWith("continuous-")) return schemeColor(mode, fractionOf(field, value));
-  return mode === "thresholds" ? thresholdsOf(field).findLast((step) => value >= step.value)?.color : field.paletteColor;
+  return mode === "thresholds"
+    ? thresholdsOf(field).findLast((step) => value >= step.value || step.value === -Infinity)?.color
+    : field.paletteColor;
 }
 
 export interface Display {
@@ -133,15 +139,18 @@ export interface Display {
 }
 
 export function display(field: StyledField, cell: Cell): Display {
-  const { unit, decimals, mappings, noValue, color, prefix = "", postfix = "" } = field.config;
+  const { unit, decimals, mappings, noValue, prefix = "", postfix = "" } = field.config;
   const number = cell === null || cell === "" ? NaN : Number(cell);
   const result = mappings?.map((mapping) => mapped(cell, number, mapping)).find(Boolean);
   // A label such as the version 1.10 stays as it is, unless an override gives it a real unit.
   const isText = typeof cell === "string" && (Number.isNaN(number) || ["", "none", "short", "string"].includes(unit ?? ""));
-  const plain = cell === null ? (noValue ?? "") : prefix + (isText ? cell : formatUnit(number, unit, numberOf(decimals))) + postfix;
+  const plain =
+    cell === null || cell === ""
+      ? (noValue ?? "")
+      : prefix + (isText ? cell : formatUnit(number, unit, numberOf(decimals), field.timeZone)) + postfix;
   return {
     text: String(result?.text || plain),
-    color: colorOf(result?.color) ?? colorAt(field, number, color?.mode ?? "thresholds"),
+    color: colorOf(result?.color) ?? colorAt(field, number),
     fraction: fractionOf(field, number),
   };
 }

@@ -1,4 +1,5 @@
 import type { Series } from "../api/prometheus";
+import { hasEnded } from "../graph/lines";
 import { formatSeries, parseValue, type Labels } from "../lib/format";
 import type { Request } from "./requests";
 import { own, Unsupported } from "./schema";
@@ -15,6 +16,8 @@ export interface Field {
   labels?: Labels;
   /** The query that the values come from. */
   request?: Request;
+  /** Whether the series has no sample at the last step of its query. */
+  hasEnded?: boolean;
 }
 
 /** A table. A time series is one with a time and a value. */
@@ -85,6 +88,7 @@ export function framesOf(answers: Answer[]): Frame[] {
           type: "number",
           values: values.map(([, value]) => parseValue(value)),
           labels: metric,
+          hasEnded: request.time === undefined && hasEnded(values.at(-1)?.[0] ?? -Infinity, request.range, request.now),
           request,
         },
       ],

@@ -1,4 +1,4 @@
-import { supported } from "./schema";
+import { supported, type VariableAliases } from "./schema";
 
 export interface Option {
   text: string;
@@ -9,12 +9,14 @@ export interface Selection {
   /** For All, every option. */
   selected: Option[];
   isAll?: boolean;
-  /** Stands for All instead of the options, and is never escaped. */
+  /** Stands for All instead of the options, and is never escaped. It can name other variables. */
   allValue?: string | null;
   /** Whether the variable allows several values, so that queries use it as a regular expression. */
   isPattern?: boolean;
   /** The value that this copy of a repeated row or panel is for. */
   repeatedFor?: string;
+  /** The unique name of a variable that is in the scope under another name. */
+  aliasOf?: string;
   error?: Error;
 }
 
@@ -22,8 +24,12 @@ export type Scope = ReadonlyMap<string, Selection>;
 
 export const ALL = "$__all";
 
+/** All values that name each other can grow exponentially. */
+const EXPANSION_CHARS_MAX = 4_000_000;
+const EXPANSIONS_MAX = 1000;
+
 const REFERENCE = /\$(\w+)|\$\{([^:{}]+)(?::([^{}]+))?\}|\[\[(\w+)(?::(\w+))?\]\]/g;
-const STRING_OR_COMMENT = /("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|`[^`]*`|#.*)/;
+export const STRING_OR_COMMENT = /("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|`[^`]*`|#.*)/;
 
 export const referencesOf = (text: string) => [...text.matchAll(REFERENCE)].map((match) => match[1] ?? match[2] ?? match[4] ?? "");
 
@@ -34,6 +40,17 @@ export const withValues = (scope: Scope, values: Record<string, string | number>
     ...scope,
     ...Object.entries(values).map(([name, value]): [string, Selection] => [name, { selected: [optionOf(String(value))] }]),
   ]);
+
+export const timeZoneIn = (scope: Scope) => scope.get("__timezone")?.selected[0]?.value;
+
+/** Adds the variables of a row or tab. One that an enclosing row has added stays, because a repeat may have narrowed it. */
+export function withAliases(scope: Scope, aliases: VariableAliases = {}): Scope {
+  const added = Object.entries(aliases).flatMap(([local, name]) => {
+    const selection = scope.get(name);
+    return selection && scope.get(local)?.aliasOf !== name ? [[local, { ...selection, aliasOf: name }] as const] : [];
+  });
+  return added.length > 0 ? new Map([...scope, ...added]) : scope;
+}
 
 function alternatives(values: string[]): string {
   const pattern = values.map((value) => value.replace(/[\\^$*+?.()|[\]{}]/g, "\\$&")).join("|");
@@ -60,13 +77,28 @@ function formatted(name: string, { selected, isAll, allValue, error }: Selection
   return (isAll && allValue) || supported(FORMATS, format, "variable format")(values);
 }
 
-/** Unknown names stay as they are, because `$1` and `${name}` also refer to the groups of `label_replace`. */
-function replace(text: string, scope: Scope, write: (name: string, selection: Selection, format?: string) => string | undefined): string {
-  return text.replace(REFERENCE, (whole, ...groups: (string | undefined)[]) => {
-    const name = groups[0] ?? groups[1] ?? groups[3] ?? "";
-    const selection = scope.get(name);
-    return (selection && write(name, selection, groups[2] ?? groups[4])) ?? whole;
-  });
+type VariableWriter = (name: string, selection: Selection, format?: string) => string | undefined;
+
+/**
+ * Replaces references, including those within a custom All value.
+ * Unknown names stay as they are, because `$1` and `${name}` also refer to the groups of `label_replace`.
+ */
+function replace(text: string, scope: Scope, write: VariableWriter): string {
+  let chars = 0;
+  let expansions = 0;
+  const expand = (part: string, outer: string[]): string =>
+    part.replace(REFERENCE, (whole, ...groups: (string | undefined)[]) => {
+      const name = groups[0] ?? groups[1] ?? groups[3] ?? "";
+      const selection = scope.get(name);
+      if (!selection) return whole;
+      const fail = (message: string) => write(name, { ...selection, error: new Error(message) }) ?? whole;
+      if (outer.includes(name)) return fail("Its All value is circular.");
+      if (outer.length > 0 && (++expansions > EXPANSIONS_MAX || chars > EXPANSION_CHARS_MAX)) return fail("Its All value is too long.");
+      const written = write(name, selection, groups[2] ?? groups[4]) ?? whole;
+      chars += written.length;
+      return selection.isAll && written === selection.allValue ? expand(String(written), [...outer, name]) : written;
+    });
+  return expand(text, []);
 }
 
 /** Replaces the variables of a setting. Fails if one of them has failed. */

@@ -124,7 +124,11 @@ function graph(old: Graph): Panel {
         transform: series.transform,
         hideFrom: series.legend === false ? { legend: true } : undefined,
       };
-      return overrideOf(series.alias ?? "", { color: fixed(series.color), ...(series.yaxis === 2 ? onAxis(1, custom) : { custom }) });
+      return overrideOf(series.alias ?? "", {
+        color: fixed(series.color),
+        nullValueMode: series.nullPointMode,
+        ...(series.yaxis === 2 ? onAxis(1, custom) : { custom }),
+      });
     }),
   ];
   const steps = (old.thresholds ?? []).map(({ value, colorMode = "", lineColor = "red" }) => ({
@@ -134,6 +138,7 @@ function graph(old: Graph): Panel {
   const defaults = {
     ...onAxis(0, { ...seriesCustom(old, stackMode), thresholdsStyle: { mode: "line" } }),
     decimals: old.decimals,
+    nullValueMode: old.nullPointMode,
     thresholds: { steps: [{ color: "text" }, ...steps] },
   };
   const options = {

@@ -1,6 +1,7 @@
-import { fetchData, path } from "../api/client";
+import { fetchData, path, type Params } from "../api/client";
 import { runQuery } from "../api/prometheus";
 import { formatCount, formatPairs, type Labels } from "../lib/format";
+import { SAMPLE_INTERVAL_MAX } from "./rateInterval";
 import type { Period } from "./time";
 
 const OPTIONS_MAX = 20_000;
@@ -52,4 +53,29 @@ export async function measureScrapeInterval(workspace: string, time: number): Pr
   const { series } = await runQuery(workspace, { query: "up[5m]", time }, 50);
   const gaps = series.flatMap(({ values = [] }) => median(values.slice(1).map(([at], index) => at - (values[index]?.[0] ?? at))) ?? []);
   return Math.max(SCRAPE_INTERVAL_MIN, Math.round(median(gaps) ?? 0));
+}
+
+const PROBE_POINTS = 240;
+
+/**
+ * Measures the longest interval between the samples of a selector's series. Returns 0 if it is at most `expected`, and null if there
+ * are too few samples.
+ *
+ * Two counts show when series have no recent sample. Only then are timestamps read, which for the cost report needs all labels.
+ */
+export async function measureSampleInterval(workspace: string, selector: string, { start, end }: Period, expected: number) {
+  // This step shares no factor with a minute, so its points meet every phase of the usual intervals.
+  const step = 30 * Math.round((end - start) / PROBE_POINTS / 30) + 7;
+  const range = { start: start + ((end - start) % step), end, step };
+  const run = async (params: Params) => (await runQuery(workspace, params, 1)).series[0]?.values ?? [];
+  const count = async (lookback: number) => new Map(await run({ query: `count(${selector})`, ...range, lookback_delta: lookback }));
+  const [all, recent] = await Promise.all([count(SAMPLE_INTERVAL_MAX), count(expected + 1)]);
+  const times = [...all.keys()].filter((time) => all.get(time) !== recent.get(time));
+  if (times.length === 0) return all.size > 0 ? 0 : null;
+  const gaps = `timestamp(${selector}) - timestamp(${selector} offset ${SCRAPE_INTERVAL_MIN}s) > 0`;
+  // The quantile ignores both outages and the extra sample that a process sends as it exits.
+  const query = `max(quantile_over_time(0.4, (${gaps})[${4 * SAMPLE_INTERVAL_MAX}s:${SCRAPE_INTERVAL_MIN}s]))`;
+  const probes = [times.at(-1), median(times)].map((time) => run({ query, time, lookback_delta: 2 * SAMPLE_INTERVAL_MAX }));
+  const intervals = (await Promise.all(probes)).flat().map((sample) => Math.round(Number(sample[1])));
+  return intervals.length > 0 ? Math.max(...intervals) : null;
 }

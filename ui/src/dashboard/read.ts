@@ -1,13 +1,7 @@
+import { byPosition, isObject, linksOf, listOf, objectOf, panelOf, ROW_PIXELS, textOf, type Json } from "./json";
 import { COLUMNS } from "./layout";
-import { numberOf, Unsupported, type LinkSpec, type Panel, type VariableSpec } from "./schema";
-
-export interface Row {
-  /** Undefined if the row has no heading. */
-  title?: string;
-  isCollapsed: boolean;
-  repeat?: string;
-  panels: Panel[];
-}
+import { readV2 } from "./readV2";
+import { numberOf, own, type LinkSpec, type Panel, type Row, type VariableSpec } from "./schema";
 
 export interface Dashboard {
   title: string;
@@ -19,46 +13,12 @@ export interface Dashboard {
   from: string;
   to: string;
   refresh: string;
+  timezone: string;
+  /** 0 is Sunday. */
+  weekStart?: number;
+  /** How long before the present a range ends that ends `now`. */
+  nowDelay: string;
 }
-
-type Json = Record<string, unknown>;
-
-const ROW_PIXELS = 38;
-
-const isObject = (value: unknown): value is Json => typeof value === "object" && value !== null && !Array.isArray(value);
-const objectOf = (value: unknown) => (isObject(value) ? value : {});
-const textOf = (value: unknown) => (typeof value === "string" ? value : "");
-const within = (value: unknown, min: number, max: number, fallback: number) =>
-  Math.min(max, Math.max(min, Math.round(numberOf(value) ?? fallback)));
-
-function listOf(parent: Json, name: string): Json[] {
-  const list = parent[name] ?? [];
-  if (!Array.isArray(list) || !list.every(isObject)) throw new Error(`The dashboard is damaged: "${name}" must be a list of objects.`);
-  // Old versions of Grafana saved the copies that a repeat had made.
-  return list.filter((item) => !item.repeatPanelId && !item.repeatRowId);
-}
-
-const linksOf = (links: unknown) =>
-  [links]
-    .flat()
-    .map(objectOf)
-    .map(({ title, url }) => ({ title: textOf(title), url: textOf(url) }))
-    .filter(({ url }) => url);
-
-function panelOf(json: Json, { x, y, w, h } = objectOf(json.gridPos)): Panel & Json {
-  const width = within(w, 1, COLUMNS, 12);
-  const gridPos = { x: within(x, 0, COLUMNS - width, 0), y: numberOf(y) ?? 0, w: width, h: within(h, 2, 100, 8) };
-  return {
-    ...json,
-    type: textOf(json.type),
-    title: textOf(json.title),
-    description: textOf(json.description),
-    links: linksOf(json.links),
-    gridPos,
-  };
-}
-
-const byPosition = ({ gridPos: a }: Panel, { gridPos: b }: Panel) => a.y - b.y || a.x - b.x;
 
 function panelsOf(parent: Json) {
   const list = listOf(parent, "panels");
@@ -101,10 +61,7 @@ function variablesOf(json: Json): VariableSpec[] {
   return [...new Map(specs.map((spec) => [spec.name, spec])).values()];
 }
 
-/** Reads a dashboard of any schema version, alone or in the envelope of Grafana's API. */
-export function readDashboard(file: unknown): Dashboard {
-  const json = objectOf(objectOf(file).dashboard ?? objectOf(file).spec ?? file);
-  if (json.elements) throw new Unsupported("the V2 resource format instead of the classic one");
+function classicRows(json: Json): Row[] {
   if (!json.panels && !json.rows) throw new Error('This is not a Grafana dashboard: it has neither "panels" nor "rows".');
   const library = Object.values(json.__elements ?? {}).map(objectOf);
   const withModel = (panel: Panel) => {
@@ -112,10 +69,17 @@ export function readDashboard(file: unknown): Dashboard {
     return isObject(model) ? panelOf(model, { ...panel.gridPos }) : panel;
   };
   const rows = [...rowsOf(json), ...listOf(json, "rows").map(flowingRow)];
+  return rows.filter(({ title, panels }) => title || panels.length > 0).map((row) => ({ ...row, panels: row.panels.map(withModel) }));
+}
+
+/** Reads a dashboard of any schema version, alone or in the envelope of Grafana's API. */
+export function readDashboard(file: unknown): Dashboard {
+  const model = objectOf(objectOf(file).dashboard ?? objectOf(file).spec ?? file);
+  const { rows, settings: json } = model.elements ? readV2(model) : { rows: classicRows(model), settings: model };
   const time = objectOf(json.time);
   return {
     title: textOf(json.title),
-    rows: rows.filter(({ title, panels }) => title || panels.length > 0).map((row) => ({ ...row, panels: row.panels.map(withModel) })),
+    rows,
     variables: variablesOf(json),
     links: linksOf(json.links),
     linkedTags: listOf(json, "links")
@@ -124,5 +88,8 @@ export function readDashboard(file: unknown): Dashboard {
     from: textOf(time.from) || "now-6h",
     to: textOf(time.to) || "now",
     refresh: textOf(json.refresh),
+    timezone: textOf(json.timezone),
+    weekStart: own({ sunday: 0, saturday: 6 }, textOf(json.weekStart)),
+    nowDelay: textOf(objectOf(json.timepicker).nowDelay),
   };
 }

@@ -1,4 +1,4 @@
-import type { Cell } from "./frames";
+import type { Cell, Field } from "./frames";
 import { supported } from "./schema";
 
 type Reduce = (cells: Cell[]) => Cell;
@@ -12,6 +12,11 @@ const numeric =
     const values = cells.filter((cell): cell is number => typeof cell === "number" && isPresent(cell));
     return values.length > 0 ? reduce(values) : null;
   };
+
+const counting =
+  (count: (cells: Cell[]) => number): Reduce =>
+  (cells) =>
+    count(cells.filter((cell) => cell !== null));
 
 const sum = (values: number[]) => values.reduce((a, b) => a + b, 0);
 const mean = (values: number[]) => sum(values) / values.length;
@@ -44,14 +49,15 @@ const REDUCERS: Record<string, [title: string, Reduce]> = {
   delta: ["Delta", numeric(increase)],
   variance: ["Variance", numeric(variance)],
   stdDev: ["StdDev", numeric((values) => Math.sqrt(variance(values)))],
-  count: ["Count", (cells) => cells.length],
-  distinctCount: ["Distinct count", (cells) => new Set(cells).size],
-  changeCount: ["Change count", (cells) => cells.slice(1).filter((cell, index) => !Object.is(cell, cells[index])).length],
+  count: ["Count", counting((cells) => cells.length)],
+  distinctCount: ["Distinct count", counting((cells) => new Set(cells).size)],
+  changeCount: ["Change count", counting((cells) => cells.slice(1).filter((cell, index) => !Object.is(cell, cells[index])).length)],
 };
 
 const OLD_NAMES = new Map(Object.entries({ avg: "mean", current: "lastNotNull", total: "sum" }));
 
 export function reducer(id: string) {
   const [title, reduce] = supported(REDUCERS, OLD_NAMES.get(id) ?? id, "calculation");
-  return { title, reduce, isCount: /count$/i.test(id) };
+  const reduceField = ({ values, hasEnded }: Field) => (id === "last" && hasEnded ? null : reduce(values));
+  return { title, reduce, reduceField, isCount: /count$/i.test(id) };
 }

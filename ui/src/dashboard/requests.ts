@@ -1,11 +1,14 @@
 import type { Range } from "../api/prometheus";
 import { formatDuration } from "../lib/format";
+import { toWallTime } from "../lib/timeZone";
 import { interpolate, interpolateQuery, interpolateText, withValues, type Scope } from "./interpolate";
 import { upgrade } from "./legacy";
+import { withRateInterval } from "./rateInterval";
 import { numberOf, Unsupported, type Datasource, type Panel, type Target } from "./schema";
-import { intervalOf, parseInterval, parseTime, periodOf, type Period } from "./time";
+import { support } from "./support";
+import { intervalOf, parseInterval, parseTime, periodOf, type Calendar, type Period } from "./time";
 
-export interface Timing extends Period {
+export interface Timing extends Period, Calendar {
   now: number;
   isRelative: boolean;
   scrapeInterval: number;
@@ -19,6 +22,14 @@ export interface Request {
   range: Range;
   /** Set for an instant query. */
   time?: number;
+  /** Later steps are in the future, so their samples are not missing. */
+  now?: number;
+}
+
+/** A request with what its query is made of. */
+export interface PanelRequest extends Request {
+  expr: string;
+  scope: Scope;
 }
 
 /** Steps follow from the columns of a panel and not from its pixels, so that a link shows the same numbers on every screen. */
@@ -26,7 +37,6 @@ const POINTS_PER_COLUMN = 50;
 const POINTS_MIN = 300;
 const POINTS_MAX = 5000;
 const LAG_MAX_SECONDS = 60;
-const FOREIGN_QUERY_KEYS = ["rawSql", "target", "measurement", "query", "expression", "metricName", "panelId"];
 
 /** Every Prometheus data source stands for the workspace. The value of a data source variable is its type. */
 export function requirePrometheus(source: Datasource | undefined, scope: Scope) {
@@ -37,7 +47,7 @@ export function requirePrometheus(source: Datasource | undefined, scope: Scope) 
   if (uid === "__expr__" || type === "__expr__") throw new Unsupported("server-side expressions");
   const resolved = interpolateText(uid ?? "", scope);
   const kind = /^-- /.test(resolved) || resolved !== (uid ?? "") ? resolved : type;
-  if (kind && !/prometheus|victoriametrics-(metrics-)?datasource/i.test(`${kind} ${type}`))
+  if (kind && !support.dataSources.some((name) => `${kind} ${type}`.toLowerCase().includes(name)))
     throw new Unsupported(`the data source "${kind}"`);
 }
 
@@ -51,13 +61,8 @@ export const withRangeVariables = (scope: Scope, { start, end }: Period) =>
   });
 
 export function withTimeVariables(scope: Scope, period: Period, step: number, scrapeInterval: number): Scope {
-  const rateInterval = Math.max(step + scrapeInterval, 4 * scrapeInterval);
-  return withValues(withRangeVariables(scope, period), {
-    __interval: formatDuration(step),
-    __interval_ms: step * 1000,
-    __rate_interval: formatDuration(rateInterval),
-    __rate_interval_ms: rateInterval * 1000,
-  });
+  const withStep = withValues(withRangeVariables(scope, period), { __interval: formatDuration(step), __interval_ms: step * 1000 });
+  return withRateInterval(withStep, step, scrapeInterval);
 }
 
 /** Applies a panel's own range, which yields to an absolute range of the dashboard, and its shift. */
@@ -65,8 +70,10 @@ function periodOfPanel(panel: Panel, scope: Scope, timing: Timing): Period {
   const [from, shift] = [panel.timeFrom, panel.timeShift].map((text) => interpolate(text ?? "", scope));
   let period: Period = timing;
   if (from && timing.isRelative)
-    period = periodOf(from.startsWith("now") ? from : `now-${from}`, /^now-.*\//.test(from) ? from : "now", timing.now);
-  return shift ? { start: parseTime(`now-${shift}`, period.start, "start"), end: parseTime(`now-${shift}`, period.end, "end") } : period;
+    period = periodOf(from.startsWith("now") ? from : `now-${from}`, /^now-.*\//.test(from) ? from : "now", timing.now, timing);
+  return shift
+    ? { start: parseTime(`now-${shift}`, period.start, "start", timing), end: parseTime(`now-${shift}`, period.end, "end", timing) }
+    : period;
 }
 
 function showsOnlyLast(panel: Panel): boolean {
@@ -76,12 +83,15 @@ function showsOnlyLast(panel: Panel): boolean {
 }
 
 /** Points lie on multiples of the step, so that a refresh does not move them. A current value must not be a long step old, though. */
-function rangeOf({ start, end }: Period, step: number, isCurrent: boolean): Range {
+function rangeOf({ start, end }: Period, step: number, isCurrent: boolean, { timeZone }: Calendar): Range {
   if (isCurrent && step > LAG_MAX_SECONDS) return { start: end - Math.floor((end - start) / step) * step, end, step };
-  return { start: Math.floor(start / step) * step, end: Math.floor(end / step) * step, step };
+  // Steps of whole days begin at midnight in the time zone.
+  const offset = step % 86400 === 0 ? toWallTime(end * 1000, timeZone).getTime() / 1000 - end || 0 : 0;
+  const align = (time: number) => Math.floor((time + offset) / step) * step - offset;
+  return { start: align(start), end: align(end), step };
 }
 
-export function requestsOf(panel: Panel, scope: Scope, timing: Timing): Request[] {
+export function requestsOf(panel: Panel, scope: Scope, timing: Timing): PanelRequest[] {
   const period = periodOfPanel(panel, scope, timing);
   const points = numberOf(panel.maxDataPoints) || Math.max(POINTS_MIN, panel.gridPos.w * POINTS_PER_COLUMN);
   const interval = intervalOf(period, Math.min(Math.max(1, points), POINTS_MAX));
@@ -90,7 +100,7 @@ export function requestsOf(panel: Panel, scope: Scope, timing: Timing): Request[
   return (panel.targets ?? []).flatMap((target, index) => {
     if (target.hide) return [];
     requirePrometheus(target.datasource ?? panel.datasource, scope);
-    if (target.expr === undefined && FOREIGN_QUERY_KEYS.some((key) => key in target))
+    if (target.expr === undefined && support.foreignQueryKeys.some((key) => key in target))
       throw new Unsupported("a query language other than PromQL");
     if (!target.expr?.trim()) return [];
     const minimum = minimumOf(target);
@@ -102,8 +112,11 @@ export function requestsOf(panel: Panel, scope: Scope, timing: Timing): Request[
       query: interpolateQuery(target.expr, full),
       legend: interpolateText(target.legendFormat ?? "", full),
       format: target.format,
+      expr: target.expr,
+      scope: full,
+      now: timing.now,
       // A step that the author chose, such as 1d, may stand for whole days.
-      range: rangeOf(period, step, showsOnlyLast(upgrade(panel)) && step !== (minimum ?? minimumOf(panel))),
+      range: rangeOf(period, step, showsOnlyLast(upgrade(panel)) && step !== (minimum ?? minimumOf(panel)), timing),
     };
     const instant = { ...request, time: period.end };
     return !target.instant ? [request] : target.range ? [request, instant] : [instant];

@@ -47,7 +47,8 @@ export interface FieldConfig {
   max?: number | null;
   fieldMinMax?: boolean;
   noValue?: string;
-  color?: { mode?: string; fixedColor?: string };
+  nullValueMode?: string;
+  color?: { mode?: string; fixedColor?: string; seriesBy?: string };
   thresholds?: { mode?: string; steps?: { color: string; value?: number | null }[] };
   mappings?: Mapping[];
   links?: LinkSpec[];
@@ -131,6 +132,41 @@ export interface Panel {
   repeatDirection?: string;
   maxPerRow?: number;
   libraryPanel?: { name?: string };
+  conditions?: ConditionGroup;
+}
+
+export interface DisplayCondition {
+  kind: string;
+  variable: string;
+  operator: string;
+  value: string;
+}
+
+/** Shows or hides a row, a tab or a panel of an automatic grid. */
+export interface ConditionGroup {
+  hides: boolean;
+  needsAll: boolean;
+  items: DisplayCondition[];
+}
+
+/** The unique names of the variables of rows and tabs, by the names that their queries use. */
+export type VariableAliases = Record<string, string>;
+
+export interface Row {
+  /** Undefined if the row has no heading. */
+  title?: string;
+  isCollapsed: boolean;
+  /** The siblings of a tab are tabs too. */
+  isTab?: boolean;
+  repeat?: string;
+  conditions?: ConditionGroup;
+  /** The variables that the row declares. */
+  variableNames?: string[];
+  aliases?: VariableAliases;
+  /** Set if the panels flow through this many columns. */
+  columns?: number;
+  panels: Panel[];
+  children?: Row[];
 }
 
 export interface VariableSpec {
@@ -151,6 +187,14 @@ export interface VariableSpec {
   auto_count?: number;
   auto_min?: string;
   filters?: unknown[];
+  /** The values of a switch: on, and then off. */
+  options?: { value?: string }[];
+  staticOptions?: { text?: string; value?: string }[];
+  staticOptionsOrder?: string;
+  valuesFormat?: string;
+  aliases?: VariableAliases;
+  /** The variables for which the rows and tabs around this one are repeated. */
+  repeats?: string[];
 }
 
 /** Thrown instead of computing something else than the dashboard asks for. */

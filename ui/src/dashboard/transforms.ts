@@ -134,8 +134,8 @@ function reduce(frames: Frame[], options: { reducers?: string[]; mode?: string; 
   const reducers = (options.reducers ?? ["max"]).map(reducer);
   if (options.mode === "reduceFields") {
     const reduced = (field: Field) =>
-      reducers.map(({ title, reduce }) =>
-        renamed({ ...field, values: [reduce(field.values)] }, reducers.length > 1 ? `${field.name} ${title}` : ""),
+      reducers.map(({ title, reduceField }) =>
+        renamed({ ...field, hasEnded: false, values: [reduceField(field)] }, reducers.length > 1 ? `${field.name} ${title}` : ""),
       );
     return frames.map((frame) => ({ ...frame, fields: frame.fields.filter(({ type }) => type !== "time").flatMap(reduced) }));
   }
@@ -145,7 +145,7 @@ function reduce(frames: Frame[], options: { reducers?: string[]; mode?: string; 
   const fields = [
     of("Field", ({ name }) => name),
     ...names.map((name) => of(name, ({ labels }) => own(labels, name) ?? "")),
-    ...reducers.map(({ title, reduce }) => of(title, ({ values }) => reduce(values))),
+    ...reducers.map(({ title, reduceField }) => of(title, reduceField)),
   ];
   return [{ refId: "", fields }];
 }

@@ -1,4 +1,5 @@
 import { tickSteps } from "../graph/units";
+import { serverNowMs } from "../lib/clock";
 import { formatTime, formatValue } from "../lib/format";
 import { own } from "./schema";
 
@@ -59,7 +60,7 @@ const TIMES: Ladder = Object.entries({
   hours: 3600,
   days: 86400,
   weeks: 604800,
-  years: 31536000,
+  years: 31556900,
 }).map(([name, size]) => [size, ` ${name}`]);
 const duration =
   (unit: number): Format =>
@@ -109,7 +110,7 @@ const FORMATS: Record<string, Format> = {
   ...family({ ...SECONDS, dtdurations: 1, dtdurationms: 1e-3, timeticks: 1e-2 }, duration),
   ...family({ dthms: 1, clocks: 1, clockms: 1e-3 }, (unit) => (value) => clock(value * unit)),
   dtdhms: (value) => (value < 0 ? clock(value) : `${Math.floor(value / 86400)} d ${clock(value % 86400)}`),
-  dateTimeFromNow: (value) => `${duration(1e-3)(Math.abs(Date.now() - value), 0)} ${value > Date.now() ? "from now" : "ago"}`,
+  dateTimeFromNow: (value) => `${duration(1e-3)(Math.abs(serverNowMs() - value), 0)} ${value > serverNowMs() ? "from now" : "ago"}`,
   bool: (value) => (value ? "True" : "False"),
   bool_yes_no: (value) => (value ? "Yes" : "No"),
   bool_on_off: (value) => (value ? "On" : "Off"),
@@ -126,11 +127,12 @@ const CUSTOM: Record<string, (text: string) => Format> = {
 export const isDateUnit = (unit = "") => /^(dateTime|time:)/.test(unit);
 
 /** Formats a value in one of Grafana's units. An unknown unit follows the unscaled number as text. */
-export function formatUnit(value: number, unit?: string, decimals?: number): string {
+export function formatUnit(value: number, unit?: string, decimals?: number, timeZone?: string): string {
   if (!Number.isFinite(value)) return formatValue(value);
   const [kind = "", ...rest] = (unit || "none").split(":");
   const format = rest.length > 0 ? own(CUSTOM, kind)?.(rest.join(":")) : own(FORMATS, kind);
-  return (format ?? (isDateUnit(unit) ? formatTime : suffixed(` ${unit}`)))(value, decimals);
+  if (!format && isDateUnit(unit)) return formatTime(value, timeZone);
+  return (format ?? suffixed(` ${unit}`))(value, decimals);
 }
 
 export const isBinaryUnit = (unit = "") => /^([kmgtp]?bytes|bits|bin[bB]ps|[KMGTP]i(Bs|bits))$/.test(unit);

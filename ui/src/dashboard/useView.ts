@@ -1,9 +1,13 @@
 import { keepPreviousData, useQuery, useQueryClient } from "@tanstack/react-query";
 import { useEffect } from "react";
 import { useSession } from "../app/session";
+import { serverNowMs } from "../lib/clock";
+import { parseDuration } from "../lib/format";
+import { timeZoneOf } from "../lib/timeZone";
 import { setParams, useParams } from "../lib/url";
 import { refreshSeconds } from "../pages/query/panels";
-import { lookUp, measureScrapeInterval, SCRAPE_INTERVAL_MIN } from "./lookUp";
+import { lookUp, measureSampleInterval, measureScrapeInterval, SCRAPE_INTERVAL_MIN } from "./lookUp";
+import type { MeasureInterval } from "./rateInterval";
 import type { Dashboard } from "./read";
 import type { Timing } from "./requests";
 import { Unsupported } from "./schema";
@@ -18,9 +22,12 @@ export interface View {
   /** What the user has chosen. A refresh leaves it unchanged. */
   choice: string;
   loadedMs: number;
+  /** Undefined if the address sets the scrape interval. */
+  measureInterval?: MeasureInterval;
 }
 
 const OPTIONS_STALE_MS = 60_000;
+const SAMPLE_INTERVAL_STALE_MS = 300_000;
 
 /** Resolves the state in the address, and does so again at each refresh. */
 export function useView(dashboard: Dashboard) {
@@ -29,15 +36,16 @@ export function useView(dashboard: Dashboard) {
   const specs = dashboard.variables;
   const given = specs.filter(({ name }) => params.has(`var-${name}`)).map(({ name }) => [name, params.getAll(`var-${name}`)] as const);
   const scrapeParam = params.get("scrape_interval") ?? "";
+  const calendar = { timeZone: timeZoneOf(params.get("timezone") ?? dashboard.timezone), weekStart: dashboard.weekStart };
 
   const load = async (chosen: Map<string, string[]>, changed?: string): Promise<View> => {
     if (specs.some(({ type, name, filters }) => type === "adhoc" && (filters?.length || chosen.get(name)?.[0])))
       throw new Unsupported("ad hoc filters");
-    const now = Math.floor(Date.now() / 1000);
-    const period = periodOf(from, to, now);
+    const now = Math.floor(serverNowMs() / 1000);
+    const period = periodOf(from, to === "now" ? `now-${Math.round(parseDuration(dashboard.nowDelay) ?? 0)}s` : to, now, calendar);
     const cached = <T>(key: string, queryFn: () => Promise<T>) =>
       client.fetchQuery({
-        queryKey: ["dashboard", "options", workspace, from, to, key],
+        queryKey: ["dashboard", "options", workspace, from, to, calendar, key],
         queryFn,
         // The first samples of a new workspace show at the next refresh.
         staleTime: ({ state: { data } }) => (Array.isArray(data) && data.length === 0 ? 0 : OPTIONS_STALE_MS),
@@ -45,21 +53,40 @@ export function useView(dashboard: Dashboard) {
     const measure = () => measureScrapeInterval(workspace, Math.min(now, period.end)).catch(() => SCRAPE_INTERVAL_MIN);
     const timing = {
       ...period,
+      ...calendar,
       now,
       isRelative: from.startsWith("now"),
       scrapeInterval: parseInterval(scrapeParam) ?? (await cached("", measure)),
     };
+    const measureCached: MeasureInterval = async (selector, own, expected) => {
+      const shifts = [own.start - period.start, own.end - period.end];
+      const seconds = await client.fetchQuery({
+        queryKey: ["dashboard", "options", workspace, from, to, calendar, shifts, selector, expected],
+        // If the selector is invalid, the panel's own query reports that.
+        queryFn: () => measureSampleInterval(workspace, selector, own, expected).catch(() => null),
+        staleTime: ({ state: { data } }) => (data ? SAMPLE_INTERVAL_STALE_MS : OPTIONS_STALE_MS),
+      });
+      return seconds ?? 0;
+    };
+    const measureInterval = scrapeParam ? undefined : measureCached;
     const variables = await resolveVariables(specs, {
       timing,
       chosen,
       changed,
+      measureInterval,
       lookUp: (query) => cached(query, () => lookUp(workspace, query, period)),
     });
-    return { timing, variables, choice: JSON.stringify([from, to, [...variables.values()].map(({ keys }) => keys)]), loadedMs: Date.now() };
+    return {
+      timing,
+      variables,
+      measureInterval,
+      choice: JSON.stringify([from, to, calendar, [...variables.values()].map(({ keys }) => keys)]),
+      loadedMs: serverNowMs(),
+    };
   };
 
   const view = useQuery({
-    queryKey: ["dashboard", "view", workspace, specs, from, to, given, scrapeParam],
+    queryKey: ["dashboard", "view", workspace, specs, from, to, calendar, given, scrapeParam],
     queryFn: () => load(new Map(given)),
     placeholderData: keepPreviousData,
     structuralSharing: false,
@@ -86,6 +113,7 @@ export function useView(dashboard: Dashboard) {
   return {
     view,
     time,
+    calendar,
     reload: () => {
       client.removeQueries({ queryKey: ["dashboard", "options"], fetchStatus: "idle" });
       void refetch();

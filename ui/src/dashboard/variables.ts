@@ -1,8 +1,9 @@
 import { formatDuration } from "../lib/format";
 import { sorted } from "../lib/sort";
-import { ALL, interpolate, interpolateQuery, optionOf, referencesOf, type Option, type Scope, type Selection } from "./interpolate";
+import { ALL, interpolate, optionOf, referencesOf, withAliases, type Option, type Scope, type Selection } from "./interpolate";
+import { fitRateInterval, type MeasureInterval } from "./rateInterval";
 import { requirePrometheus, withTimeVariables, type Timing } from "./requests";
-import { regexOf, Unsupported, type VariableSpec } from "./schema";
+import { own, regexOf, Unsupported, type VariableSpec } from "./schema";
 import { intervalOf, parseInterval } from "./time";
 
 export interface Variable extends Selection {
@@ -20,6 +21,7 @@ export interface Inputs {
   changed?: string;
   /** Runs a variable query such as `label_values(up, job)`. */
   lookUp: (query: string) => Promise<string[]>;
+  measureInterval?: MeasureInterval;
 }
 
 const AUTO = "$__auto";
@@ -49,14 +51,22 @@ function ordered(options: Option[], order = 0): Option[] {
   return order % 2 === 0 ? ascending.reverse() : ascending;
 }
 
-async function optionsOf(spec: VariableSpec, scope: Scope, { lookUp }: Inputs): Promise<Option[]> {
+async function optionsOf(spec: VariableSpec, scope: Scope, { lookUp, measureInterval }: Inputs): Promise<Option[]> {
   const query = queryOf(spec);
+  if (referencesOf(`${query} ${spec.regex}`).some((name) => spec.repeats?.includes(name)))
+    throw new Unsupported("a variable that differs between the copies of a row or tab");
   switch (spec.type) {
     case "constant":
     case "textbox":
     case "datasource":
       return [optionOf(interpolate(query, scope))];
+    case "switch":
+      return [
+        { text: "Off", value: String(spec.options?.[1]?.value ?? false) },
+        { text: "On", value: String(spec.options?.[0]?.value ?? true) },
+      ];
     case "custom":
+      if (spec.valuesFormat === "json") throw new Unsupported("custom values in JSON");
       return customOptions(interpolate(query, scope));
     case "interval":
       return [...(spec.auto ? [{ text: "auto", value: AUTO }] : []), ...customOptions(query)];
@@ -64,10 +74,12 @@ async function optionsOf(spec: VariableSpec, scope: Scope, { lookUp }: Inputs): 
       return [];
     case "query": {
       requirePrometheus(spec.datasource, scope);
-      const texts = query.trim() ? await lookUp(interpolateQuery(query, scope).trim()) : [];
+      const texts = query.trim() ? await lookUp((await fitRateInterval(query, scope, measureInterval)).trim()) : [];
       const regex = spec.regex && regexOf(interpolate(spec.regex, scope, "regex"));
       const options = regex ? texts.flatMap((text) => extracted(text, regex)) : texts.map(optionOf);
-      return ordered(options, spec.sort);
+      const fixed = (spec.staticOptions ?? []).map(({ text, value = "" }) => ({ text: String(text || value), value: String(value) }));
+      if (spec.staticOptionsOrder === "sorted") return ordered([...fixed, ...options], spec.sort);
+      return spec.staticOptionsOrder === "after" ? [...ordered(options, spec.sort), ...fixed] : [...fixed, ...ordered(options, spec.sort)];
     }
     default:
       throw new Unsupported(`the variable type "${spec.type}"`);
@@ -97,8 +109,16 @@ export async function resolveVariables(specs: VariableSpec[], inputs: Inputs): P
   const step = Math.max(intervalOf(timing, 300), timing.scrapeInterval);
   const [done, affected] = [new Map<string, Variable>(), new Set([changed])];
   const failed = (spec: VariableSpec, error: Error): Variable => ({ spec, options: [], keys: [], selected: [], error });
-  const uses = (spec: VariableSpec) =>
-    referencesOf(`${queryOf(spec)} ${spec.regex} ${JSON.stringify(spec.datasource)}`).filter((name) => name !== spec.name);
+  const uses = (spec: VariableSpec) => {
+    const namesIn = (text: string) => referencesOf(text).map((name) => own(spec.aliases, name) ?? name);
+    const names = new Set(namesIn(`${queryOf(spec)} ${spec.regex} ${JSON.stringify(spec.datasource)}`));
+    // The loop also visits the names that it adds.
+    for (const name of names) {
+      const used = done.get(name);
+      if (used?.isAll) for (const inner of namesIn(String(used.allValue))) names.add(inner);
+    }
+    return [...names].filter((name) => name !== spec.name);
+  };
   for (;;) {
     const waiting = new Set(specs.map(({ name }) => name).filter((name) => !done.has(name)));
     const ready = specs.filter((spec) => waiting.has(spec.name) && !uses(spec).some((name) => waiting.has(name)));
@@ -107,7 +127,7 @@ export async function resolveVariables(specs: VariableSpec[], inputs: Inputs): P
     const resolve = async (spec: VariableSpec) => {
       const isAffected = uses(spec).some((name) => affected.has(name));
       if (isAffected) affected.add(spec.name);
-      return select(spec, await optionsOf(spec, scope, inputs), inputs, isAffected);
+      return select(spec, await optionsOf(spec, withAliases(scope, spec.aliases), inputs), inputs, isAffected);
     };
     await Promise.all(ready.map(async (spec) => done.set(spec.name, await resolve(spec).catch((error: Error) => failed(spec, error)))));
   }

@@ -37,20 +37,35 @@ function drawCells(rows: Row[], range: Range, max: number): Drawing {
       },
     ],
     draw,
-    describe: (plot, left, top) => {
+    describe: (plot, left, top, timeZone) => {
       const [row, index] = [rows[Math.floor(plot.posToVal(top, "y"))], Math.ceil((plot.posToVal(left, "x") - range.start) / range.step)];
-      return row && `${formatTime((times[index] ?? 0) * 1000)}\nBucket ${row.label}: ${formatValue(row.counts[index] ?? 0)}`;
+      return row && `${formatTime((times[index] ?? 0) * 1000, timeZone)}\nBucket ${row.label}: ${formatValue(row.counts[index] ?? 0)}`;
     },
   };
 }
 
-export function Heatmap({ rows, range, height, onZoom }: { rows: Row[]; range: Range; height?: number | "fill"; onZoom: OnZoom }) {
+interface HeatmapProps {
+  rows: Row[];
+  range: Range;
+  height?: number | "fill";
+  onZoom: OnZoom;
+  timeZone?: string;
+}
+
+export function Heatmap({ rows, range, height, onZoom, timeZone }: HeatmapProps) {
   const max = useMemo(() => rows.reduce((most, { counts }) => counts.reduce((a, b) => Math.max(a, b || 0), most), 0), [rows]);
   const drawing = useMemo(() => drawCells(rows, range, max), [rows, range, max]);
   if (rows.length === 0) return <Empty>A heatmap needs native histograms or an le label, as in sum by (le) (rate(NAME_bucket[5m])).</Empty>;
   return (
     <>
-      <Plot drawing={drawing} range={range} label={`Heatmap of ${rows.length} buckets`} height={height} onZoom={onZoom} />
+      <Plot
+        drawing={drawing}
+        range={range}
+        label={`Heatmap of ${rows.length} buckets`}
+        height={height}
+        onZoom={onZoom}
+        timeZone={timeZone}
+      />
       <Text size="xs" c="dimmed">
         <span className="hint">Each row is the bucket up to its label, added up over all series. </span>The strongest color stands for{" "}
         {formatValue(max)}.

@@ -16,11 +16,12 @@ const statistic = (title: string, key: "last" | "min" | "max"): Column<Line> => 
   title,
   isNumeric: true,
   sortBy: (line) => line[key],
-  cell: (line) => (
-    <span className="mono" title={String(line[key])}>
-      {formatWithUnit(line[key], line.unit)}
-    </span>
-  ),
+  cell: (line) =>
+    line[key] !== undefined && (
+      <span className="mono" title={String(line[key])}>
+        {formatWithUnit(line[key], line.unit)}
+      </span>
+    ),
 });
 
 export function Legend({ groups, lines, selected, onSelect, ...sorting }: Props) {

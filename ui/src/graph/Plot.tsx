@@ -3,6 +3,7 @@ import { useEffect, useRef } from "react";
 import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";
 import type { Range } from "../api/prometheus";
+import { formatTime } from "../lib/format";
 
 export interface Drawing {
   data: uPlot.AlignedData;
@@ -11,7 +12,7 @@ export interface Drawing {
   /** Draws on top of the series. */
   draw?: (plot: uPlot) => void;
   /** Describes what is at a position of the cursor, in CSS pixels. */
-  describe: (plot: uPlot, left: number, top: number) => string | undefined;
+  describe: (plot: uPlot, left: number, top: number, timeZone?: string) => string | undefined;
 }
 
 export type OnZoom = (start: number, end: number) => void;
@@ -23,6 +24,7 @@ interface Props {
   /** With "fill", the plot takes the free space of its parent, which must be a flex box. */
   height?: number | "fill";
   onZoom?: OnZoom;
+  timeZone?: string;
 }
 
 export const scaleKey = (axis: number) => `y${axis || ""}`;
@@ -37,13 +39,13 @@ const TIME_STEPS = [
   ...[1, 2, 4, 7, 15, 30, 60, 90, 180, 365, 730, 1825, 3650, 36500].map((days) => days * 86400),
 ].sort((a, b) => a - b);
 
-function timeTicks(_: uPlot, ticks: number[], _axis: number, _space: number, step: number): string[] {
+function timeTicks(ticks: number[], step: number, timeZone?: string): string[] {
   const [from, to] = step >= 86400 ? [0, 10] : step >= 21600 ? [5, 16] : step >= 60 ? [11, 16] : [11, 19];
-  return ticks.map((tick) => new Date(tick * 1000).toLocaleString("sv").slice(from, to));
+  return ticks.map((tick) => formatTime(tick * 1000, timeZone).slice(from, to));
 }
 
 /** The canvas, axes, zoom and tooltip that graphs and heatmaps share. */
-export function Plot({ drawing, range, label, height = 320, onZoom }: Props) {
+export function Plot({ drawing, range, label, height = 320, onZoom, timeZone }: Props) {
   const parent = useRef<HTMLDivElement>(null);
   const tooltip = useRef<HTMLDivElement>(null);
   const zoom = useRef(onZoom);
@@ -58,7 +60,7 @@ export function Plot({ drawing, range, label, height = 320, onZoom }: Props) {
     const axis = { stroke: isDark ? "#b8b8b8" : "#495057", grid, ticks: grid };
     const showTooltip = (plot: uPlot) => {
       const { left = -1, top = -1 } = plot.cursor;
-      tip.textContent = (left >= 0 && plot.over.matches(":hover") && drawing.describe(plot, left, top)) || "";
+      tip.textContent = (left >= 0 && plot.over.matches(":hover") && drawing.describe(plot, left, top, timeZone)) || "";
       tip.hidden = !tip.textContent;
       if (tip.hidden) return;
       const { x, y } = plot.over.getBoundingClientRect();
@@ -73,6 +75,7 @@ export function Plot({ drawing, range, label, height = 320, onZoom }: Props) {
     const size = () => ({ width: element.clientWidth, height: element.clientHeight });
     const options: uPlot.Options = {
       ...size(),
+      ...(timeZone && { tzDate: (time: number) => uPlot.tzDate(new Date(time * 1000), timeZone) }),
       legend: { show: false },
       cursor: { y: false, sync: SHARED_CURSOR, points: { show: false }, drag: { x: zoom.current !== undefined, setScale: false } },
       scales: {
@@ -80,7 +83,13 @@ export function Plot({ drawing, range, label, height = 320, onZoom }: Props) {
         ...Object.fromEntries(drawing.yAxes.map(({ range }, index) => [scaleKey(index), { range }])),
       },
       axes: [
-        { ...axis, space: range.end - range.start > 6 * 3600 ? 90 : 64, incrs: TIME_STEPS, size: 30, values: timeTicks },
+        {
+          ...axis,
+          space: range.end - range.start > 6 * 3600 ? 90 : 64,
+          incrs: TIME_STEPS,
+          size: 30,
+          values: (_plot, ticks, _axis, _space, step) => timeTicks(ticks, step, timeZone),
+        },
         ...drawing.yAxes.map((own, index) => ({ ...axis, scale: scaleKey(index), grid: { ...grid, show: index === 0 }, ...own })),
       ],
       series: [{}, ...drawing.series],
@@ -94,7 +103,7 @@ export function Plot({ drawing, range, label, height = 320, onZoom }: Props) {
       plot.destroy();
       tip.hidden = true;
     };
-  }, [drawing, range, isDark]);
+  }, [drawing, range, isDark, timeZone]);
   return (
     <div style={{ position: "relative", ...(height === "fill" ? { flex: 1 } : { height }) }}>
       <div ref={parent} role="img" aria-label={label} style={{ position: "absolute", inset: 0, overflow: "hidden" }} />

@@ -72,7 +72,14 @@ function drawMarks(plot: uPlot, marks: { time: number; height: number }[]) {
   }
 }
 
-function describeNearest(plot: uPlot, bands: Band[], index: number, cursor: number, listsAll?: boolean): string | undefined {
+function describeNearest(
+  plot: uPlot,
+  bands: Band[],
+  index: number,
+  cursor: number,
+  listsAll?: boolean,
+  timeZone?: string,
+): string | undefined {
   const present = bands.flatMap(({ trace, tops, bottoms }) => {
     const [height, top] = [plot.posToVal(cursor, scaleKey(trace.axis)), tops[index] ?? NaN];
     const bottom = bottoms?.[index] ?? top;
@@ -81,7 +88,7 @@ function describeNearest(plot: uPlot, bands: Band[], index: number, cursor: numb
     return Number.isNaN(top) ? [] : [{ trace, away, value: trace.values[index] ?? NaN }];
   });
   const near = present.sort((a, b) => a.away - b.away).slice(0, TOOLTIP_LINES_MAX);
-  const [nearest, time] = [near[0], formatTime((plot.data[0][index] ?? 0) * 1000)];
+  const [nearest, time] = [near[0], formatTime((plot.data[0][index] ?? 0) * 1000, timeZone)];
   if (!nearest) return undefined;
   if (!listsAll) return `${time}\n${nearest.trace.name}\n${nearest.trace.format(nearest.value)}`;
   const lines = near
@@ -167,11 +174,11 @@ export function drawLines(
       ctx.restore();
       drawMarks(plot, marks);
     },
-    describe: (plot, left, top) => {
+    describe: (plot, left, top, timeZone) => {
       const near = marks.find(({ time, height }) => Math.hypot(plot.valToPos(time, "x") - left, plot.valToPos(height, "y") - top) < 6);
       return near
         ? `Exemplar ${formatSeries(near.exemplar.labels)}\n${near.exemplar.value}`
-        : describeNearest(plot, bands, plot.posToIdx(left), top, listsAll);
+        : describeNearest(plot, bands, plot.posToIdx(left), top, listsAll, timeZone);
     },
   };
 }

@@ -1,4 +1,5 @@
 import type { Range, Series } from "../api/prometheus";
+import { serverNowMs } from "../lib/clock";
 import { formatSeries, parseValue, type Labels } from "../lib/format";
 
 /** The result of one query. */
@@ -17,7 +18,8 @@ export interface Line {
   unit: string;
   /** A value for each step. It is null where there is no sample, and for NaN and infinity. */
   values: (number | null)[];
-  last: number;
+  /** Undefined if the series has ended. */
+  last?: number;
   min: number;
   max: number;
 }
@@ -26,6 +28,9 @@ export const timesOf = ({ start, end, step }: Range) =>
   Array.from({ length: Math.round((end - start) / step) + 1 }, (_, i) => start + i * step);
 
 export const indexOf = (time: number, { start, step }: Range) => Math.round((time - start) / step);
+
+/** Whether a series whose newest sample is at `newest` lacks the last step of a range. Steps after `now` do not count. */
+export const hasEnded = (newest: number, { end, step }: Range, now = end) => newest + step < Math.min(end, now) + 0.0005;
 
 export const paletteColor = (index: number) => `oklch(${62 + (index % 3) * 5}% 0.17 ${(255 + index * 137.5) % 360})`;
 
@@ -57,7 +62,7 @@ function align({ values = [], histograms = [] }: Series, range: Range, length: n
   };
   for (const [time, value] of values) put(time, value);
   for (const [time, { count }] of histograms) put(time, count);
-  return line;
+  return { ...line, last: hasEnded(newest, range, serverNowMs() / 1000) ? undefined : line.last };
 }
 
 export function linesOf(groups: Group[], range: Range): Line[] {

@@ -1,5 +1,6 @@
 import { useCallback, useEffect, useRef, useSyncExternalStore, type Dispatch, type SetStateAction } from "react";
 import { useSession } from "../app/session";
+import { browserNowMs } from "./clock";
 
 // Drafts can hold secrets. They are in `sessionStorage`, which ends with the browser tab, and signing out removes the keys with this prefix.
 const PREFIX = "flotilla.draft.";
@@ -61,7 +62,7 @@ function makeRoom(characters: number) {
 }
 
 function store(name: string, value: unknown) {
-  const changedAt = Date.now();
+  const changedAt = browserNowMs();
   const text = JSON.stringify({ value, changedAt });
   let isStored = text.length <= CHARACTERS_MAX;
   remove(name);

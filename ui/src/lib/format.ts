@@ -24,8 +24,16 @@ export function formatBytes(bytes: number): string {
 export const formatSeconds = (seconds: number) =>
   seconds < 1 ? `${Number((seconds * 1000).toPrecision(3))} ms` : `${formatCount(seconds)} s`;
 
-/** Formats milliseconds or an RFC 3339 time in the browser's time zone. */
-export const formatTime = (time: number | string) => new Date(time).toLocaleString("sv");
+/** Making a format is slow. A page uses few time zones, and an invalid one is not added. */
+const timeFormats = new Map<string | undefined, Intl.DateTimeFormat>();
+
+/** Formats milliseconds or an RFC 3339 time, by default in the browser's time zone. */
+export function formatTime(time: number | string, timeZone?: string): string {
+  const format = timeFormats.get(timeZone) ?? new Intl.DateTimeFormat("sv", { dateStyle: "short", timeStyle: "medium", timeZone });
+  timeFormats.set(timeZone, format);
+  const date = new Date(time);
+  return Number.isNaN(date.getTime()) ? String(date) : format.format(date);
+}
 
 /** Returns the seconds of a duration such as `1h30m`, or undefined if it is invalid or zero. */
 export function parseDuration(text: string): number | undefined {

@@ -4,6 +4,8 @@ import { Heatmap } from "../../graph/Heatmap";
 import { parseValue } from "../../lib/format";
 import { sorted } from "../../lib/sort";
 import { framesOf } from "../frames";
+import { withGaps } from "../gaps";
+import { timeZoneIn } from "../interpolate";
 import { Unsupported } from "../schema";
 import { zoomTo } from "../TimeControls";
 import { formatUnit } from "../units";
@@ -11,9 +13,8 @@ import { finestRange, NoData, type Content } from "./content";
 import { aligned } from "./traces";
 
 /** The rows are the buckets of histograms, or else the series as they are. */
-export function HeatmapPanel({ panel, answers }: Content) {
+export function HeatmapPanel({ panel, answers, scope }: Content) {
   if (panel.options?.calculate) throw new Unsupported("a heatmap that calculates its own buckets");
-  if (panel.transformations?.some(({ disabled }) => !disabled)) throw new Unsupported("transformations in a heatmap");
   const unit = panel.options?.yAxis?.unit;
   const range = useMemo(() => finestRange(answers), [answers]);
   const rows = useMemo(() => {
@@ -35,11 +36,15 @@ export function HeatmapPanel({ panel, answers }: Content) {
           return {
             bound,
             label: Number.isNaN(bound) ? field.name : format(bound),
-            counts: aligned(frame, field, range).map((count) => count ?? NaN),
+            counts: aligned(withGaps(frame, field, null), field, range).map((count) => count ?? NaN),
           };
         }),
     );
     return sorted(plain, ({ bound }) => bound);
   }, [answers, range, unit]);
-  return rows.length > 0 ? <Heatmap rows={rows} range={range} height="fill" onZoom={zoomTo} /> : <NoData />;
+  return rows.length > 0 ? (
+    <Heatmap rows={rows} range={range} height="fill" onZoom={zoomTo} timeZone={timeZoneIn(scope)} />
+  ) : (
+    <NoData text={panel.fieldConfig?.defaults?.noValue} />
+  );
 }

@@ -1,21 +1,27 @@
 import { useElementSize } from "@mantine/hooks";
 import type { CSSProperties, ReactNode } from "react";
 import { paletteColor } from "../../graph/lines";
-import { display, fractionOf, styleFrames, thresholdsOf } from "../display";
-import { hasLegend, type Cell } from "../frames";
+import { attempt } from "../../lib/attempt";
+import { fractionOf, thresholdsOf, type Display } from "../display";
+import { hasLegend } from "../frames";
+import { gapValueOf, withGaps } from "../gaps";
 import { formatUnit } from "../units";
 import { NoData, type Content } from "./content";
-import { readingsOf, type Reading } from "./reduce";
+import { displayOfNoData, readingsOf, type Reading } from "./reduce";
 
-/** Without data, a panel shows what its mappings or its "No value" option make of null. */
-function Missing({ panel, scope }: Content) {
-  const field = styleFrames([{ refId: "", fields: [{ name: "", type: "number", values: [] }] }], panel, scope)[0]?.fields[0];
-  return <NoData text={field && display(field, null).text} />;
+function Missing({ panel }: Content) {
+  const shown = displayOfNoData(panel);
+  if (!shown) return <NoData />;
+  return (
+    <div className="tile-note" data-color={shown.color && (panel.options?.colorMode ?? "value")} style={styleOf(shown)}>
+      <b className="reading">{shown.text}</b>
+    </div>
+  );
 }
 
 const isNamed = (reading: Reading, count: number) => count > 1 || Boolean(reading.field.config.displayName);
 
-const styleOf = ({ color, fraction, text }: Reading) =>
+const styleOf = ({ color, fraction, text }: Display) =>
   ({ "--color": color, "--fraction": fraction, "--length": Math.max(4, text.length) }) as CSSProperties;
 
 /** Arranges the readings in cells that are about `aspect` times as wide as high. */
@@ -36,7 +42,7 @@ function Cells({
   const wanted = orientation === "horizontal" ? 1 : orientation === "vertical" ? count : Math.ceil(count / rows);
   const columns = Math.max(1, Math.min(wanted, Math.floor(width / 56)));
   return (
-    <div ref={ref} className="readings" style={{ gridTemplateColumns: `repeat(${columns}, 1fr)` }}>
+    <div ref={ref} className="readings" style={{ gridTemplateColumns: `repeat(${columns}, minmax(0, 1fr))` }}>
       {count === 0 && <Missing {...content} />}
       {readings.map((reading, index) => (
         <div key={index} title={`${reading.name}: ${reading.text}`} style={styleOf(reading)}>
@@ -47,14 +53,18 @@ function Cells({
   );
 }
 
-function Sparkline({ values }: { values: Cell[] }) {
+function Sparkline({ frame, field }: Reading) {
+  const timeline = attempt(() => withGaps(frame, field, gapValueOf(field.config)));
+  const values = timeline instanceof Error ? [] : timeline.values;
   const numbers = values.filter((value): value is number => Number.isFinite(value));
   if (numbers.length < 2) return null;
   const [min, max] = [numbers.reduce((a, b) => Math.min(a, b)), numbers.reduce((a, b) => Math.max(a, b))];
-  const points = numbers.map((value, index) => `${index},${(0.9 * (max - value)) / (max - min || 1)}`).join(" ");
+  const pointAt = (index: number) =>
+    values[index] === null ? `${index - 1},1 ${index + 1},1` : `${index},${(0.9 * (max - Number(values[index]))) / (max - min || 1)}`;
+  const points = [...values.keys()].map(pointAt).join(" ");
   return (
-    <svg aria-hidden viewBox={`0 0 ${numbers.length - 1} 1`} preserveAspectRatio="none">
-      <polygon points={`0,1 ${points} ${numbers.length - 1},1`} />
+    <svg aria-hidden viewBox={`0 0 ${values.length - 1} 1`} preserveAspectRatio="none">
+      <polygon points={`0,1 ${points} ${values.length - 1},1`} />
     </svg>
   );
 }
@@ -66,8 +76,8 @@ export function Stat(content: Content) {
       {(reading, count) => {
         const text = textMode === "name" ? reading.name : textMode === "none" ? "" : reading.text || "No data";
         return (
-          <div className="stat" data-color={reading.color && colorMode} style={styleOf({ ...reading, text })}>
-            {graphMode === "area" && !reduceOptions?.values && reading.field.labels && <Sparkline values={reading.field.values} />}
+          <div className="stat" data-color={reading.text && reading.color && colorMode} style={styleOf({ ...reading, text })}>
+            {graphMode === "area" && !reduceOptions?.values && reading.field.labels && <Sparkline {...reading} />}
             {(textMode === "value_and_name" || (textMode === "auto" && isNamed(reading, count))) && (
               <span className="reading-name">{reading.name}</span>
             )}

@@ -34,7 +34,7 @@ function TableCell({ frame, field, row, scope }: { frame: StyledFrame; field: St
 export function TablePanel({ panel, frames, scope }: Content) {
   const [chosen, choose] = useState(0);
   const frame = frames[chosen] ?? frames[0];
-  if (!frame) return <NoData />;
+  if (!frame) return <NoData text={panel.fieldConfig?.defaults?.noValue} />;
   const [sort] = panel.options?.sortBy ?? [];
   const columns = frame.fields
     .filter(({ config: { custom } }) => !custom?.hidden && !custom?.["hideFrom.viz"] && !custom?.hideFrom?.viz)

@@ -5,6 +5,7 @@ import { drawLines } from "../../graph/drawLines";
 import { selectionAfterClick } from "../../graph/lines";
 import { Plot } from "../../graph/Plot";
 import { display } from "../display";
+import { timeZoneIn } from "../interpolate";
 import { COLUMNS } from "../layout";
 import { reducer } from "../reducers";
 import { zoomTo } from "../TimeControls";
@@ -21,7 +22,7 @@ function statistic(id: string): Column<Curve> {
   };
 }
 
-export function TimeSeries({ panel, frames, answers }: Content) {
+export function TimeSeries({ panel, frames, answers, scope }: Content) {
   const { legend = {}, tooltip } = panel.options ?? {};
   const [selected, setSelected] = useState<string[]>([]);
   const range = useMemo(() => finestRange(answers), [answers]);
@@ -34,7 +35,7 @@ export function TimeSeries({ panel, frames, answers }: Content) {
     const { traces, axes } = tracesOf(shown);
     return drawLines(traces, range, axes, { listsAll: tooltip?.mode === "multi" });
   }, [shown, range, tooltip]);
-  if (curves.length === 0) return <NoData />;
+  if (curves.length === 0) return <NoData text={panel.fieldConfig?.defaults?.noValue} />;
 
   const hasLegend = legend.showLegend !== false && legend.displayMode !== "hidden";
   const listed = curves.filter(({ field }) => !field.config.custom?.hideFrom?.legend);
@@ -52,7 +53,14 @@ export function TimeSeries({ panel, frames, answers }: Content) {
   );
   return (
     <div className="series" data-legend={panel.gridPos.w >= COLUMNS / 2 ? legend.placement : "bottom"}>
-      <Plot drawing={drawing} range={range} label={`Graph of ${shown.length} series`} height="fill" onZoom={zoomTo} />
+      <Plot
+        drawing={drawing}
+        range={range}
+        label={`Graph of ${shown.length} series`}
+        height="fill"
+        onZoom={zoomTo}
+        timeZone={timeZoneIn(scope)}
+      />
       {hasLegend && (
         <div role="group" aria-label="Legend" className="series-legend">
           {legend.displayMode === "table" && statistics.length > 0 ? (

@@ -2,43 +2,43 @@ import type { Range } from "../../api/prometheus";
 import type { Trace, Values } from "../../graph/bands";
 import type { Axis } from "../../graph/drawLines";
 import { timesOf } from "../../graph/lines";
-import { display, thresholdsOf, type StyledField, type StyledFrame } from "../display";
-import { timeField, type Field, type Frame } from "../frames";
+import { colorAt, display, thresholdsOf, type StyledField, type StyledFrame } from "../display";
+import type { Field, Frame } from "../frames";
+import { gapValueOf, withGaps, type Timeline } from "../gaps";
 import { reducer } from "../reducers";
-import { numberOf, Unsupported } from "../schema";
+import { numberOf } from "../schema";
 import { formatUnit, isBinaryUnit, stepsOfUnit } from "../units";
 
 export interface Curve {
+  /** It has a cell for each step of its query, so the legend describes what is drawn. */
   field: StyledField;
   color: string;
   values: Values;
 }
 
 /** Puts values on the steps of a range. If their own query has a longer step, each value lasts that long. */
-export function aligned(frame: Frame, { values, request }: Field, range: Range): Values {
-  const times = timeField(frame)?.values;
-  if (!times || new Set(times).size < times.length) throw new Unsupported("a graph of a table that has not exactly one row for each time");
+export function aligned({ timesMs, values }: Timeline, { request }: Field, range: Range): Values {
   const result: Values = timesOf(range).map(() => null);
   const index = (time: number) => Math.max(0, Math.floor((time - range.start) / range.step));
   values.forEach((value, row) => {
-    const time = Number(times[row]) / 1000;
-    if (typeof value === "number" && Number.isFinite(value)) result.fill(value, index(time), index(time + (request?.range ?? range).step));
+    const time = Number(timesMs[row]) / 1000;
+    if (typeof value === "number") result.fill(value, index(time), index(time + (request?.range ?? range).step));
   });
   return result;
 }
 
-export function curvesOf(frames: StyledFrame[], range: Range): Curve[] {
-  return frames.flatMap((frame) =>
-    frame.fields
-      .filter(({ type }) => type === "number")
-      .map((field) => {
-        const { color, custom } = field.config;
-        const values = aligned(frame, field, range);
-        if (custom?.transform === "constant") values.fill(values.find((value) => value !== null) ?? null);
-        return { field, values, color: (color && display(field, reducer("lastNotNull").reduce(field.values)).color) ?? field.paletteColor };
-      }),
-  );
+function curveOf(frame: Frame, sparse: StyledField, range: Range): Curve {
+  const { color, custom } = sparse.config;
+  const timeline = withGaps(frame, sparse, gapValueOf(sparse.config));
+  const field = { ...sparse, values: timeline.values };
+  const values = aligned(timeline, field, range);
+  if (custom?.transform === "constant") values.fill(values.find((value) => value !== null) ?? null);
+  const ownColor = color && colorAt(field, Number(reducer(color.seriesBy || "last").reduce(field.values)));
+  return { field, values, color: ownColor ?? field.paletteColor };
 }
+
+export const curvesOf = (frames: StyledFrame[], range: Range): Curve[] =>
+  frames.flatMap((frame) => frame.fields.filter(({ type }) => type === "number").map((field) => curveOf(frame, field, range)));
 
 function axisOf(field: StyledField, isFirst: boolean): Axis {
   const { min, max, custom = {} } = field.config;
@@ -47,7 +47,7 @@ function axisOf(field: StyledField, isFirst: boolean): Axis {
   const unit = isShare ? "percentunit" : field.config.unit;
   const startsAtZero = isShare || stacking?.mode === "normal" || custom.drawStyle === "bars";
   return {
-    format: (value, decimals) => formatUnit(value, unit, decimals),
+    format: (value, decimals) => formatUnit(value, unit, decimals, field.timeZone),
     steps: stepsOfUnit(unit),
     isBinary: isBinaryUnit(unit),
     isLog: /log$/.test(custom.scaleDistribution?.type ?? ""),

@@ -2,6 +2,7 @@ import { Badge, Group, Stack, Text } from "@mantine/core";
 import { useSession } from "../../app/session";
 import { LabelList } from "../../components/LabelList";
 import { Link, TextOrLink } from "../../components/Link";
+import { serverNowMs } from "../../lib/clock";
 import { formatValue, type Labels } from "../../lib/format";
 import { pageHref } from "../../lib/url";
 import { Annotations, LinkedText } from "./Annotations";
@@ -39,7 +40,7 @@ export function InstanceList({ instances, onLabel }: { instances: Instance[]; on
 
 /** The graph begins well before the alert. */
 function graphOf(query: string, startsAt: string): string {
-  const hours = Math.ceil((1.5 * (Date.now() - Date.parse(startsAt))) / 3_600_000);
+  const hours = Math.ceil((1.5 * (serverNowMs() - Date.parse(startsAt))) / 3_600_000);
   return pageHref("query", { "g0.expr": query, "g0.tab": "graph", "g0.range_input": `${Math.max(1, Math.min(hours, GRAPH_HOURS_MAX))}h` });
 }
 
@@ -55,7 +56,7 @@ function Row({ instance, shared, onLabel }: { instance: Instance; shared: { labe
           <LabelList labels={without(labels, shared.labels)} onSelect={onLabel} />
           <Text size="xs" c="dimmed">
             started <Relative time={startsAt} />
-            {firesAt !== undefined && <>, fires {firesAt > Date.now() ? <Relative time={firesAt} /> : "at the next evaluation"}</>}
+            {firesAt !== undefined && <>, fires {firesAt > serverNowMs() ? <Relative time={firesAt} /> : "at the next evaluation"}</>}
             {value !== undefined && `, value ${formatValue(value)}`}
           </Text>
         </Group>

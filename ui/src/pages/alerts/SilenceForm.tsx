@@ -5,6 +5,7 @@ import { useSession } from "../../app/session";
 import { DialogFooter } from "../../components/ActionDialog";
 import { EditStatus } from "../../components/EditStatus";
 import { Form } from "../../components/Form";
+import { serverNowMs } from "../../lib/clock";
 import { formatMatchers, MATCHERS_HINT, parseMatchers } from "./matchers";
 import { DURATION_HINT, writeSilence } from "./silence";
 import { localTime, silenceOf, timesOf, type Draft, type Fields } from "./silenceDraft";
@@ -78,7 +79,7 @@ function Times({ draft, set }: { draft: Draft; set: (changes: Partial<Fields>) =
           type="datetime-local"
           label="Start"
           description={
-            from > Date.now() ? (
+            from > serverNowMs() ? (
               <>
                 Scheduled to start <Relative time={from} />
               </>

@@ -1,4 +1,5 @@
 import { mergeFields } from "../../api/editing";
+import { serverNowMs } from "../../lib/clock";
 import { formatTime } from "../../lib/format";
 import { formatMatchers, MATCHERS_HINT, parseMatchers } from "./matchers";
 import { after, DURATION_HINT, silenceState, type PostedSilence } from "./silence";
@@ -49,7 +50,7 @@ function timeOf(text: string, stored?: string): string | undefined {
 export function timesOf({ fields: { start, duration, end }, source }: Draft) {
   // The node moves a start in the past to its own time. The browser's time could be ahead and delay the silence.
   const startsAt = start ? timeOf(start, source?.startsAt) : new Date(0).toISOString();
-  const from = Math.max(Date.now(), Date.parse(startsAt ?? ""));
+  const from = Math.max(serverNowMs(), Date.parse(startsAt ?? ""));
   return { startsAt, from, endsAt: duration ? after(from, duration) : timeOf(end, source?.endsAt) };
 }
 

@@ -1,4 +1,5 @@
 import { useForceUpdate, useInterval } from "@mantine/hooks";
+import { serverNowMs } from "../../lib/clock";
 import { formatDuration, formatTime } from "../../lib/format";
 import { REFRESH_MS } from "./types";
 
@@ -13,6 +14,6 @@ export function formatRoughly(seconds: number): string {
 
 /** A time such as "5m ago" or "in 2h". The exact time is its tooltip. */
 export function Relative({ time }: { time: number | string }) {
-  const seconds = (new Date(time).getTime() - Date.now()) / 1000;
+  const seconds = (new Date(time).getTime() - serverNowMs()) / 1000;
   return <time title={formatTime(time)}>{seconds > 0 ? `in ${formatRoughly(seconds)}` : `${formatRoughly(-seconds)} ago`}</time>;
 }

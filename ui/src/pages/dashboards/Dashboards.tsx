@@ -17,6 +17,19 @@ const ORIGINS = { upload: "Uploaded", file: "File", configMap: "ConfigMap", buil
 interface Outcome {
   color: string;
   text: string;
+  unsupportedPanels?: UnsupportedPanel[];
+}
+
+interface UnsupportedPanel {
+  title: string;
+  needs: string;
+}
+
+interface UploadResult {
+  selectors: number;
+  unparsed: unknown[];
+  /** Older nodes omit it. */
+  unsupportedPanels?: UnsupportedPanel[];
 }
 
 async function upload(base: string, file: File): Promise<Outcome> {
@@ -24,9 +37,13 @@ async function upload(base: string, file: File): Promise<Outcome> {
     // A browser reports no response if the node refuses a body that is still being sent.
     if (file.size > FILE_MIB_MAX << 20) throw new Error(`it is larger than ${FILE_MIB_MAX} MiB`);
     const route = dashboardRoute(base, file.name.replace(/(?<=.)\.json$/i, ""));
-    const { selectors, unparsed } = await fetchData<{ selectors: number; unparsed: unknown[] }>(route, { method: "PUT", file });
+    const { selectors, unparsed, unsupportedPanels } = await fetchData<UploadResult>(route, { method: "PUT", file });
     const problems = unparsed.length > 0 ? `, ${plural(unparsed.length, "unparsed expression")}` : "";
-    return { color: problems ? "orange" : "green", text: `${file.name}: ${plural(selectors, "selector")}${problems}` };
+    return {
+      unsupportedPanels,
+      color: problems || unsupportedPanels?.length ? "orange" : "green",
+      text: `${file.name}: ${plural(selectors, "selector")}${problems}`,
+    };
   } catch (error) {
     return { color: "red", text: `${file.name} was not uploaded: ${(error as Error).message}` };
   }
@@ -82,9 +99,21 @@ export function Dashboards({ search = "" }: { search?: string }) {
         )
       }
     >
-      {uploads.data?.map(({ color, text }, index) => (
+      {uploads.data?.map(({ color, text, unsupportedPanels = [] }, index) => (
         <Alert key={index} color={color} py={6} style={{ overflowWrap: "anywhere" }}>
           {text}
+          {unsupportedPanels.length > 0 && (
+            <>
+              . {plural(unsupportedPanels.length, "panel")} cannot be shown:
+              <ul style={{ margin: 0, maxHeight: 200, overflow: "auto" }}>
+                {unsupportedPanels.map(({ title, needs }, number) => (
+                  <li key={number}>
+                    {title || "A panel without a title"} needs {needs}.
+                  </li>
+                ))}
+              </ul>
+            </>
+          )}
         </Alert>
       ))}
       {dashboards.data?.problems.map(({ subject, message }, index) => (

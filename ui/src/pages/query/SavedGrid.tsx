@@ -7,6 +7,7 @@ import { Grid, Tile, useVisibility } from "../../dashboard/Tile";
 import { periodOf } from "../../dashboard/time";
 import { TimeControls, useTimeParams, zoomTo } from "../../dashboard/TimeControls";
 import { attempt } from "../../lib/attempt";
+import { serverNowMs } from "../../lib/clock";
 import { formatDuration } from "../../lib/format";
 import { formatEnd, panelsHref, refreshSeconds, timesOfPanel, type Page, type Panel } from "./panels";
 import { ResultView } from "./ResultView";
@@ -39,7 +40,7 @@ export default function SavedGrid({ page }: { page: Page }) {
   const time = useTimeParams({ from: "", to: "now", refresh: page.refresh });
   const range = attempt(() => {
     if (!time.from) return {};
-    const { start, end } = periodOf(time.from, time.to, Date.now() / 1000);
+    const { start, end } = periodOf(time.from, time.to, serverNowMs() / 1000);
     return { range_input: formatDuration(end - start), end_input: time.to === "now" ? "" : formatEnd(end), step_input: "" };
   });
   const positionOf = (index: number) => {
