@@ -1,3 +1,6 @@
+import { execFile } from "node:child_process";
+import { writeFileSync } from "node:fs";
+import { promisify } from "node:util";
 import { expect, type Page } from "@playwright/test";
 import { readDashboard } from "../src/dashboard/read";
 import { requestsOf } from "../src/dashboard/requests";
@@ -5,7 +8,7 @@ import { Unsupported, type Panel } from "../src/dashboard/schema";
 import { requireSupported, support } from "../src/dashboard/support";
 import { resolveVariables } from "../src/dashboard/variables";
 import { attempt } from "../src/lib/attempt";
-import type { Cluster } from "./cluster";
+import { ROOT, type Cluster } from "./cluster";
 import { press, test } from "./fixtures";
 import { elementOf, gridOf, resource, rowsOf, SeededRandom, tabsOf } from "./generate";
 
@@ -34,6 +37,11 @@ function write(cluster: Cluster, metric: object, seconds: number, valueAt: (age:
   );
 }
 
+function writeRecent(cluster: Cluster, name: string) {
+  const series = { metric: { __name__: name }, values: [7], timestamps: [Date.now() - MINUTE_MS] };
+  return cluster.send(`${BASE}/api/v1/import`, `${JSON.stringify(series)}\n`);
+}
+
 test("steps without a sample count as missing or as the No value", async ({ page, cluster, open }) => {
   await write(cluster, { __name__: "errors" }, 60, (age) => (age > 1200 && age <= 1560 ? 100 : 0));
   await write(cluster, { __name__: "ended" }, 60, (age) => (age >= 1800 ? 900 : undefined));
@@ -49,7 +57,7 @@ test("steps without a sample count as missing or as the No value", async ({ page
     }),
     stat("Ended", "ended", graph),
     stat("Last", "ended", last),
-    stat("Clock", "count(errors)", last),
+    stat("Live", "count(errors or fresh)", last),
   ];
   await store(cluster, "burst", { panels });
   await open("dashboards", { workspace, name: "burst", ...HOUR });
@@ -60,7 +68,7 @@ test("steps without a sample count as missing or as the No value", async ({ page
   ]);
   await expect(page.locator(".reading")).toHaveText(["No data", "1"]);
 
-  await cluster.send(`${BASE}/api/v1/import/prometheus`, "errors 0\n");
+  await writeRecent(cluster, "fresh");
   await open("dashboards", { workspace, name: "burst", from: HOUR.from, to: "now+1h" });
   await expect(page.locator(".reading"), "steps in the future are not missing").toHaveText(["No data", "1"]);
   await open("query", { workspace, "g0.expr": "ended", "g0.tab": "graph", "g0.range_input": "2h" });
@@ -114,6 +122,15 @@ test("a V2 dashboard is shown, and its upload names what is not", async ({ page,
   await press(page, "Row eu-2");
   await page.reload();
   await expect(page.locator(".tile h3, .reading")).toHaveText(["Sum of us-1", "1", "Sum of eu-1", "1"]);
+});
+
+test("an upload with ctl names unsupported panels on standard error", async ({ cluster }) => {
+  const file = test.info().outputPath("map.json");
+  writeFileSync(file, JSON.stringify({ spec: { elements: { a: elementOf({ type: "geomap", title: "Map" }) }, layout: gridOf(["a"]) } }));
+  const args = ["ctl", `--url=${cluster.url}`, `--user=${ROOT.id}:${ROOT.secret}`, "dashboards", "-w", workspace, "load", file];
+  const { stdout, stderr } = await promisify(execFile)(process.env.UI_BINARY ?? "", args);
+  expect(stdout).toBe('uploaded dashboard "map" with 0 selector(s)\n');
+  expect(stderr).toBe('warning: dashboard "map" cannot show panel "Map", which needs the panel type "geomap"\n');
 });
 
 /** Builds an object that has a value at the path of a rule, and that passes most of the path's filters. */
@@ -189,7 +206,7 @@ test("a dashboard has its own time zone, and a switch", async ({ page, cluster, 
 
 test("pages use the server's time when the browser's clock is wrong", async ({ page, cluster, open }) => {
   await store(cluster, "clock", { time: { from: "now-5m" }, panels: [{ type: "stat", targets: [{ expr: "fresh", instant: true }] }] });
-  await cluster.send(`${BASE}/api/v1/import/prometheus`, `fresh 7 ${Date.now() - 10_000}\n`);
+  await writeRecent(cluster, "fresh");
   for (const minutes of [20, -600]) {
     await page.clock.setSystemTime(Date.now() + minutes * MINUTE_MS);
     await open("dashboards", { workspace, name: "clock" });
