@@ -14,6 +14,7 @@
 //! Tick:          time i64
 //! EvictIdle:     time i64
 //! DropDay:       time i64 | before_ms i64
+//! DropDayEarly:  time i64 | before_ms i64
 //! Delete:        known_revision u64 | first_ms i64 | last_ms i64 | sets n, matchers*
 //! DayDigest:     day u16 | at_index u64 | digest u64
 //! SetBudgets:    see `budgets`
@@ -108,6 +109,7 @@ enum Kind {
     Forward = 21,
     InheritElections = 26,
     SetHaKeepUnmatched = 27,
+    DropDayEarly = 28,
     ColdBegin = 30,
     ColdAbandon = 31,
     DayCold = 32,
@@ -221,6 +223,7 @@ pub(crate) enum Entry<'a> {
     EvictBefore { time_ms: Timestamp, before_ms: Timestamp },
     EvictMoved { time_ms: Timestamp, rev: u64 },
     DropDay { time_ms: Timestamp, before_ms: Timestamp },
+    DropDayEarly { time_ms: Timestamp, before_ms: Timestamp },
     ForgetSeries(ForgetSeries),
     Forward(ForwardEntry),
     Cold { time_ms: Option<Timestamp>, entry: ColdEntry<'a> },
@@ -299,6 +302,9 @@ impl<'a> Entry<'a> {
             k if k == Kind::EvictIdle as u8 => Self::EvictIdle { time_ms: i64::from_le_bytes(r.array()?) },
             k if k == Kind::DropDay as u8 => {
                 Self::DropDay { time_ms: i64::from_le_bytes(r.array()?), before_ms: i64::from_le_bytes(r.array()?) }
+            }
+            k if k == Kind::DropDayEarly as u8 => {
+                Self::DropDayEarly { time_ms: i64::from_le_bytes(r.array()?), before_ms: i64::from_le_bytes(r.array()?) }
             }
             k if k == Kind::EvictBefore as u8 => {
                 Self::EvictBefore { time_ms: i64::from_le_bytes(r.array()?), before_ms: i64::from_le_bytes(r.array()?) }
@@ -501,10 +507,7 @@ pub fn evict_idle(time_ms: Timestamp) -> Bytes {
 /// feature level 9 on.
 #[must_use]
 pub fn evict_before(time_ms: Timestamp, before_ms: Timestamp) -> Bytes {
-    let mut out = begin(Kind::EvictBefore);
-    out.extend_from_slice(&time_ms.to_le_bytes());
-    out.extend_from_slice(&before_ms.to_le_bytes());
-    out.into()
+    with_cutoff(Kind::EvictBefore, time_ms, before_ms)
 }
 
 /// Encodes the entry at which the series that the generation of revision `rev` has moved away may leave the head. That generation must be
@@ -520,7 +523,17 @@ pub fn evict_moved(time_ms: Timestamp, rev: u64) -> Bytes {
 /// Encodes the entry that drops everything older than `before_ms`, the beginning of a day.
 #[must_use]
 pub fn drop_day(time_ms: Timestamp, before_ms: Timestamp) -> Bytes {
-    let mut out = begin(Kind::DropDay);
+    with_cutoff(Kind::DropDay, time_ms, before_ms)
+}
+
+/// As [`drop_day`], but also for past days within the retention. Written from feature level 11 on.
+#[must_use]
+pub fn drop_day_early(time_ms: Timestamp, before_ms: Timestamp) -> Bytes {
+    with_cutoff(Kind::DropDayEarly, time_ms, before_ms)
+}
+
+fn with_cutoff(kind: Kind, time_ms: Timestamp, before_ms: Timestamp) -> Bytes {
+    let mut out = begin(kind);
     out.extend_from_slice(&time_ms.to_le_bytes());
     out.extend_from_slice(&before_ms.to_le_bytes());
     out.into()
@@ -538,7 +551,7 @@ pub fn forward(entry: &ForwardEntry) -> Bytes {
 /// That includes forwarding, which must send a backlog before the retention can be lowered.
 #[must_use]
 pub fn frees_space(payload: &[u8]) -> bool {
-    let kinds = [Kind::SetLimits, Kind::DropDay, Kind::Tick, Kind::ForgetSeries, Kind::Forward];
+    let kinds = [Kind::SetLimits, Kind::DropDay, Kind::DropDayEarly, Kind::Tick, Kind::ForgetSeries, Kind::Forward];
     let cold = [Kind::ColdBegin, Kind::ColdAbandon, Kind::DayCold, Kind::ColdAdvance, Kind::ColdRemoved];
     kinds.into_iter().chain(cold).any(|kind| payload.starts_with(&[FORMAT, kind as u8]))
 }

@@ -44,6 +44,7 @@ fn encoding_is_frozen() {
         hex(&open(9, &generations)),
         "0203090000000000000001010000000000000002000000000000000000000000000080020a000000000000000b00000000000000"
     );
+    assert_eq!(hex(&drop_day_early(1, 2)), "021c01000000000000000200000000000000");
     assert_eq!(hex(&drop_day(1, 2)), "020801000000000000000200000000000000");
     assert_eq!(hex(&day_digest(DayDigest { day: 1, at_index: 2, digest: 3 })), "020b010002000000000000000300000000000000");
     let budgets = Budgets {

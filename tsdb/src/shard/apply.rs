@@ -249,7 +249,15 @@ impl Shard {
             }
             Entry::EvictBefore { time_ms, before_ms } => self.evict_before(replicated, time_ms, before_ms),
             Entry::EvictMoved { time_ms, rev } => self.evict_moved(replicated, time_ms, rev),
-            Entry::DropDay { time_ms, before_ms } => self.drop_days(replicated, time_ms, before_ms, point.index),
+            Entry::DropDay { time_ms, before_ms } => {
+                replicated.advance(time_ms);
+                let expired_ms = replicated.time_ms.saturating_sub(replicated.limits.retention_ms);
+                self.drop_days(replicated, before_ms.min(expired_ms), point.index);
+            }
+            Entry::DropDayEarly { time_ms, before_ms } => {
+                replicated.advance(time_ms);
+                self.drop_days(replicated, before_ms, point.index);
+            }
             Entry::ForgetSeries(forget) => self.forget_series(replicated, forget, point.index),
             Entry::Cold { time_ms, entry } => {
                 replicated.advance(time_ms.unwrap_or(replicated.time_ms));

@@ -11,6 +11,7 @@ use crate::verdict::PartVerdict;
 use model::{Labels, Matcher, Timestamp};
 use parking_lot::RwLockWriteGuard;
 use roaring::RoaringBitmap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Series whose chunks one section of the head's lock cuts.
@@ -93,11 +94,10 @@ impl Shard {
         }
     }
 
-    /// Drops the days before `before_ms`, as far as retention allows by now: at once for readers and verdicts; the checkpoint that is
+    /// Drops the days before `before_ms`, but never the current one: at once for readers and verdicts; the checkpoint that is
     /// then due lets go of their parts.
-    pub(super) fn drop_days(&self, state: &mut Replicated, time_ms: Timestamp, before_ms: Timestamp, log_index: u64) {
-        state.advance(time_ms);
-        let Some(day) = Day::of(before_ms.min(state.time_ms.saturating_sub(state.limits.retention_ms))) else { return };
+    pub(super) fn drop_days(&self, state: &mut Replicated, before_ms: Timestamp, log_index: u64) {
+        let Some(day) = Day::of(before_ms.min(state.time_ms)) else { return };
         let before_ms = day.first_ms();
         if before_ms <= state.dropped_before_ms {
             return;
@@ -129,6 +129,24 @@ impl Shard {
         // Of samples that are all deleted there is no part left, and they count as stored until their day goes.
         let oldest_ms = self.oldest_day_ms().into_iter().chain(self.told.stored_since_ms()).min()?;
         (before_ms > dropped_before_ms && oldest_ms < before_ms).then_some(before_ms)
+    }
+
+    /// The size of the parts of each day that has not been dropped.
+    #[must_use]
+    pub fn bytes_by_day(&self) -> BTreeMap<Day, u64> {
+        let (_, dropped_before_ms) = self.told.hidden();
+        let mut days = BTreeMap::new();
+        for part in self.store().view().parts().iter().filter(|part| part.day.first_ms() >= dropped_before_ms) {
+            *days.entry(part.day).or_default() += part.bytes;
+        }
+        days
+    }
+
+    /// A time before which the shard has no sample, unless it has never had one. Deletes do not raise it.
+    #[must_use]
+    pub fn oldest_sample_ms(&self) -> Option<Timestamp> {
+        let state = self.replicated.lock();
+        state.bounds.map(|(first_ms, _)| first_ms.max(state.kept_from_ms()))
     }
 
     /// Whether a delete with so many sets of matchers may be proposed.

@@ -100,8 +100,8 @@ impl Model {
         }
     }
 
-    fn drop_days(&mut self) {
-        let before = (self.now_ms - KEPT).div_euclid(DAY_MS) * DAY_MS;
+    fn drop_days(&mut self, kept_ms: i64) {
+        let before = (self.now_ms - kept_ms).div_euclid(DAY_MS) * DAY_MS;
         self.dropped_before_ms = self.dropped_before_ms.max(before);
         self.series.values_mut().for_each(|(_, samples, _)| samples.retain(|t, _| *t >= before));
     }
@@ -126,6 +126,8 @@ enum Action {
     Advance(i64),
     Delete(u8, i64, i64),
     DropDay,
+    /// Drops the days of this age. A negative one asks for the current day too.
+    DropDayEarly(i64),
     /// Forgets the series without samples, after a `Clean`.
     Forget,
     CleanUp,
@@ -147,6 +149,7 @@ fn action() -> impl Strategy<Value = Action> {
         3 => (HOUR..30 * HOUR).prop_map(Action::Advance),
         3 => (0u8..3, 0i64..60 * HOUR, 0i64..60 * HOUR).prop_map(|(kind, a, b)| Action::Delete(kind, a.max(b), a.min(b))),
         2 => Just(Action::DropDay),
+        1 => (-DAY_MS..KEPT).prop_map(Action::DropDayEarly),
         3 => Just(Action::Forget),
         2 => Just(Action::CleanUp),
         2 => Just(Action::Evict),
@@ -244,7 +247,11 @@ impl Story {
             }
             Action::DropDay => {
                 self.replica().apply(entry::drop_day(now_ms, now_ms));
-                self.model.drop_days();
+                self.model.drop_days(KEPT);
+            }
+            Action::DropDayEarly(age_ms) => {
+                self.replica().apply(entry::drop_day_early(now_ms, now_ms - age_ms));
+                self.model.drop_days(age_ms.max(0));
             }
             Action::Forget => self.forget(),
             Action::CleanUp => self.replica().clean_up(),
