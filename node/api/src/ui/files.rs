@@ -5,6 +5,7 @@
 use crate::http::encoding::ContentEncoding;
 use crate::http::error::plain;
 use crate::http::respond;
+use crate::routes;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Path, RawQuery};
@@ -23,13 +24,21 @@ use std::io::Read;
 /// The names of the built files with their gzip-compressed contents. Empty in a build without the UI.
 pub type Assets = &'static [(&'static str, &'static [u8])];
 
+/// The pages of Prometheus, each with the page that takes its place.
+const PROMETHEUS_PAGES: [(&str, &str); 8] = [
+    ("graph", "query"),
+    ("query", "query"),
+    ("alerts", "alerts"),
+    ("rules", "alerts?tab=rules&"),
+    ("targets", "targets"),
+    ("service-discovery", "targets"),
+    ("tsdb-status", "cardinality"),
+    ("status", "cluster"),
+];
+
 /// Returns the routes of the files and redirects.
 pub fn router(assets: Assets, config: &AuthConfig) -> Router {
     let settings = serde_json::json!({"accessControl": config.is_on, "singleSignOn": config.sso.is_some()}).to_string().into_bytes();
-    let to_query = |RawQuery(query): RawQuery| async move { Redirect::temporary(&format!("ui/query?{}", query.unwrap_or_default())) };
-    let to_workspace_query = |Path(workspace): Path<String>, RawQuery(query): RawQuery| async move {
-        redirect_in("../../ui/query", &workspace, &query.unwrap_or_default())
-    };
     // A browser keeps the fragment, such as `#/silences/new?filter=`, and the page reads it.
     let to_alerts = |page: &'static str| move |Path(workspace): Path<String>| async move { redirect_in(page, &workspace, "tab=alerts") };
     Router::new()
@@ -38,11 +47,30 @@ pub fn router(assets: Assets, config: &AuthConfig) -> Router {
         .route("/ui/{page}", get(move || async move { page(assets) }))
         .route("/ui/settings.json", get(move || async move { respond::json(settings) }))
         .route("/ui/assets/{name}", get(move |Path(name): Path<String>, headers: HeaderMap| asset(assets, name, headers)))
-        .route("/graph", get(to_query))
-        .route("/query", get(to_query))
-        .route("/workspaces/{workspace}/graph", get(to_workspace_query))
+        .merge(prometheus_pages())
         .route("/workspaces/{workspace}/alertmanager", get(to_alerts("../../ui/alerts")))
         .route("/workspaces/{workspace}/alertmanager/", get(to_alerts("../../../ui/alerts")))
+}
+
+/// Redirects the pages of Prometheus, below each address at which a tool may expect a Prometheus.
+fn prometheus_pages() -> Router {
+    let mut router = Router::new();
+    let below = |root| ["", "/prometheus", "/mimir/prometheus"].map(|prefix| format!("{root}{prefix}"));
+    for base in ["", "/workspaces/{workspace}"].into_iter().flat_map(below) {
+        for (name, page) in PROMETHEUS_PAGES {
+            let path = format!("{base}/{name}");
+            let page = format!("{}ui/{page}", "../".repeat(base.matches('/').count()));
+            let redirect = move |workspace: Option<Path<String>>, RawQuery(query): RawQuery| async move {
+                let (page, tab) = page.split_once('?').unwrap_or((&page, ""));
+                let query = tab.to_owned() + &query.unwrap_or_default();
+                workspace.map_or_else(|| Redirect::temporary(&format!("{page}?{query}")), |Path(id)| redirect_in(page, &id, &query))
+            };
+            if routes::all().all(|route| route.path != path) {
+                router = router.route(&path, get(redirect));
+            }
+        }
+    }
+    router
 }
 
 fn redirect_in(page: &str, workspace: &str, query: &str) -> Redirect {
@@ -121,6 +149,20 @@ mod tests {
         let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
         assert!(String::from_utf8_lossy(&body).contains("make build"));
         assert_eq!(asset(&[], "a.js".to_owned(), HeaderMap::new()).await.status(), StatusCode::NOT_FOUND);
+    }
+
+    #[tokio::test]
+    async fn the_pages_of_prometheus_lead_to_the_ui_below_every_prefix() {
+        for (uri, location) in [
+            ("/graph?g0.expr=up", "ui/query?g0.expr=up"),
+            ("/prometheus/graph?g0.expr=up", "../ui/query?g0.expr=up"),
+            ("/prometheus/rules", "../ui/alerts?tab=rules&"),
+            ("/workspaces/a/query?g0.expr=up", "../../ui/query?workspace=a&g0.expr=up"),
+            ("/targets", "ui/targets?"),
+        ] {
+            let response = tower::ServiceExt::oneshot(prometheus_pages(), Request::get(uri).body(Body::empty()).unwrap()).await.unwrap();
+            assert_eq!(response.headers()[LOCATION], location);
+        }
     }
 
     #[test]
