@@ -46,7 +46,11 @@ test("Home and Alerts report failing receivers until the configuration is repair
   };
   await configure({ webhook_configs: [{ url: `${cluster.url}/no-such-hook` }] });
   await cluster.send("alertmanager/api/v2/alerts", [{ labels: { alertname: "Unheard" } }]);
-  for (const [name, verdict] of Object.entries({ "": "The cluster is degraded.", alerts: "This workspace is degraded." })) {
+  for (const [name, verdict] of Object.entries({
+    cluster: "The cluster is degraded.",
+    "": "This workspace is degraded.",
+    alerts: "This workspace is degraded.",
+  })) {
     await open(name);
     const banner = page.getByRole("status").filter({ hasText: verdict });
     await expect(banner).toContainText("Some notifications are not being delivered. Users may miss alerts");
@@ -55,8 +59,28 @@ test("Home and Alerts report failing receivers until the configuration is repair
   }
   await page.getByRole("link", { name: "Runbook" }).click();
   await expect(page.getByRole("region", { name: "FlotillaNotificationFailures" })).toContainText("flotilla ctl alerts history");
+  await open("", { workspace: "system" });
+  await expect(page.getByRole("status").filter({ hasText: "This workspace is healthy." })).toBeVisible();
+  await expect(page.getByText("degraded")).toBeHidden();
+  await open("alerts");
+  await expect(page.getByText("This workspace is degraded.")).toBeVisible();
   await configure({});
   await expect(page.getByText("This workspace is degraded.")).toBeHidden();
+});
+
+test("a banner names a workspace by its alias", async ({ page, open }) => {
+  const id = "ws-1b4e28ba-2fa1-41d2-883f-0016d3cca427";
+  const problem = { kind: "rules_failing", summary: "", impact: `Users cannot evaluate rules in workspace ${id}.`, runbook: "" };
+  const additions = { "access/caller*": { workspaces: [{ id, alias: "<b>$& shop" }] }, "cluster/status": { problems: [problem] } };
+  for (const [path, fields] of Object.entries(additions)) {
+    await page.route(`**/${path}`, async (route) => {
+      const { data } = (await (await route.fetch()).json()) as { data: object };
+      await route.fulfill({ json: { data: { ...data, ...fields } } });
+    });
+  }
+  await open("cluster");
+  await expect(page.getByText("Users cannot evaluate rules in workspace <b>$& shop.")).toBeVisible();
+  await page.unrouteAll({ behavior: "wait" });
 });
 
 test("the cluster page reports a killed node", async ({ page, cluster, open }) => {

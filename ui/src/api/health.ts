@@ -11,6 +11,8 @@ export interface Problem {
   impact: string | null;
   /** The activities that fail, such as `query`. */
   cannot: string[];
+  /** The number of workspaces in which they fail. */
+  workspaceCount: number;
   runbook: string;
 }
 

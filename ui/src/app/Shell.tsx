@@ -6,7 +6,7 @@ import { sessionExpiry } from "../api/credentials";
 import { OutageContext, outageOf, useWorkspaceHealth } from "../api/health";
 import { signOut } from "../api/session";
 import { Denied } from "../components/Denied";
-import { ClusterVerdict, StaleReadsBanner, WorkspaceVerdict } from "../components/Health";
+import { ClusterVerdict, HomeVerdict, StaleReadsBanner, WorkspaceVerdict } from "../components/Health";
 import { followLink } from "../components/Link";
 import { Empty, Loading } from "../components/Loaded";
 import { toServerMs } from "../lib/clock";
@@ -27,7 +27,9 @@ export function Shell() {
   const exists = workspaces.some((candidate) => candidate.id === workspace);
   const options = workspaces.map(({ id, alias }) => ({ value: id, label: alias ? `${alias} (${id.slice(0, 11)})` : id }));
   const health = useWorkspaceHealth();
-  const showsCluster = may("flotilla:ReadCluster") && ["", "cluster"].includes(id);
+  let Banner = WorkspaceVerdict;
+  if (may("flotilla:ReadCluster") && ["", "cluster"].includes(id))
+    Banner = id === "" && exists && may("aps:GetStatus") ? HomeVerdict : ClusterVerdict;
   const params = useParams();
   const hasOwnHeading = id === "dashboards" && Boolean(params.get("name") ?? params.get("uid"));
   const isAllowed = ({ actions, needsAllSeries }: (typeof PAGES)[number]) => actions.some(needsAllSeries ? mayForAllSeries : may);
@@ -81,7 +83,7 @@ export function Shell() {
         <Stack>
           {!hasOwnHeading && <Title>{page?.title ?? "Not found"}</Title>}
           <ErrorBoundary key={`${id} ${workspace}`}>
-            {showsCluster ? <ClusterVerdict /> : <WorkspaceVerdict health={health} />}
+            <Banner health={health} />
             <StaleReadsBanner health={health} />
             <OutageContext value={outageOf(health)}>
               <Suspense fallback={<Loading />}>{content}</Suspense>

@@ -1,6 +1,7 @@
 import { Alert, Stack, Text } from "@mantine/core";
 import type { ReactNode } from "react";
 import { outageOf, useClusterHealth, type Health, type Problem } from "../api/health";
+import { useAliases } from "../app/aliases";
 import { useSession } from "../app/session";
 import { plural } from "../lib/format";
 import { pageHref } from "../lib/url";
@@ -25,7 +26,11 @@ function forBanner(problems: Problem[]): Problem[] {
   return reworded.sort((a, b) => Number(CAUSES.includes(b.kind)) - Number(CAUSES.includes(a.kind)));
 }
 
-function ProblemLine({ kind, summary, impact, runbook }: Problem) {
+function ProblemLine(problem: Problem) {
+  const { kind, runbook } = problem;
+  const withAliases = useAliases();
+  const summary = withAliases(problem.summary);
+  const impact = withAliases(problem.impact ?? "");
   return (
     <div>
       <Text size="sm">
@@ -64,6 +69,22 @@ export function ClusterVerdict() {
         </Verdict>
       )}
     </Loaded>
+  );
+}
+
+/** Shows the cluster's verdict if a problem is the cluster's own. What fails only within other workspaces is left to their viewers. */
+export function HomeVerdict({ health }: { health?: Health }) {
+  const status = useClusterHealth();
+  const cluster = status.error ? undefined : status.data;
+  const own = health?.problems ?? [];
+  if (!cluster || cluster.problems.length + own.length === 0) return <ClusterVerdict />;
+  const shared = cluster.problems.filter(({ workspaceCount }) => workspaceCount === 0);
+  if (shared.length > 0) return <Verdict health={{ ...cluster, problems: [...shared, ...own] }}>The cluster is {cluster.verdict}.</Verdict>;
+  if (!health || own.length > 0) return <WorkspaceVerdict health={health} />;
+  return (
+    <Verdict health={{ verdict: "healthy", problems: [] }}>
+      This workspace is healthy. The <Link href={pageHref("cluster")}>cluster page</Link> lists the problems of others.
+    </Verdict>
   );
 }
 

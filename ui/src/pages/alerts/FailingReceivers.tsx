@@ -1,5 +1,6 @@
 import { Text } from "@mantine/core";
 import { useJson } from "../../api/hooks";
+import { useAliases } from "../../app/aliases";
 import { useSession } from "../../app/session";
 import { Link } from "../../components/Link";
 import { formatCount, plural } from "../../lib/format";
@@ -16,6 +17,7 @@ const countOf = (alerts: Alert[]) => new Set(alerts.map(({ fingerprint }) => fin
 /** Names this workspace's failing receivers. The verdict does not have them, because they need other permissions. */
 export function FailingReceivers() {
   const { base, may, workspace } = useSession();
+  const withAliases = useAliases();
   const last = useAttempts().find(({ kind }) => kind !== "delivered");
   const failureOf = useFailures();
   const { data: groups = [] } = useJson<AlertGroup[]>(`${base}/alertmanager/api/v2/alerts/groups`, {
@@ -38,7 +40,7 @@ export function FailingReceivers() {
     <>
       {receivers.slice(0, RECEIVERS_SHOWN).map(({ name, count }) => (
         <Text key={name} size="sm" fw={700}>
-          The receiver {name} is failing for {formatCount(count)} of {total} in {workspace}.
+          The receiver {name} is failing for {formatCount(count)} of {total} in {withAliases(workspace)}.
         </Text>
       ))}
       {receivers.length > RECEIVERS_SHOWN && <Text size="sm">In all, {receivers.length} receivers are failing.</Text>}
