@@ -216,6 +216,56 @@ test("pages use the server's time when the browser's clock is wrong", async ({ p
   }
 });
 
+test("a singlestat counts null as zero, and a legend leaves NaN empty", async ({ page, cluster, open }) => {
+  await write(cluster, { __name__: "spike" }, 60, (age) => (age > 1200 && age <= 1560 ? 100 : 0));
+  const old = { type: "singlestat", interval: "1m", nullPointMode: "null as zero" };
+  const graph = { type: "timeseries", fieldConfig: { defaults: { noValue: "0" } }, options: { legend: { calcs: ["min", "last"] } } };
+  const panels = ["avg", "current"].map((valueName) => stat(valueName, "spike > 0", { ...old, valueName }));
+  await store(cluster, "old", { panels: [...panels, stat("NaN", "7 * spike / spike", graph)] });
+  await open("dashboards", { workspace, name: "old", ...HOUR });
+  await expect(page.locator(".reading")).toHaveText(["10", "100"]);
+  await expect(page.locator(".series-legend")).toHaveText(/Min: 7 Last:\s*$/);
+});
+
+test("an unknown layout, element or time zone leaves a dashboard usable", async ({ page, cluster, open }) => {
+  const layout = resource("CarouselLayout", { slides: [rowsOf({ layout: gridOf(["a", "lost"]) })] });
+  await store(cluster, "unknown", { elements: { a: elementOf(stat("A", "5")) }, layout, timeSettings: { timezone: "Mars" } });
+  await open("dashboards", { workspace, name: "unknown" });
+  await expect(page.locator(".reading")).toHaveText("5");
+  await expect(tile(page, "lost")).toContainText('The dashboard has no element named "lost".');
+  await expect(page.getByText('The time zone "Mars" is unknown.')).toBeVisible();
+  await open("dashboards", { workspace, name: "unknown", timezone: "Venus" });
+  await expect(page.getByText('The time zone "Venus" is unknown.')).toBeVisible();
+  await page.getByLabel("Time zone").selectOption("UTC");
+  await expect(page.getByText("is unknown.")).toBeHidden();
+});
+
+test("a stat is never cut, at any size and in any font", async ({ page, cluster, open }) => {
+  const random = new SeededRandom(7);
+  const panels = Array.from({ length: 36 }, (_, index) => {
+    const noValue = Array.from({ length: random.below(13) }, () => random.pick([..."WMDOi0 "]))
+      .join("")
+      .trim();
+    return stat(String(index), random.pick(["nothing", `vector(${1234 * 10 ** random.below(8)})`]), {
+      gridPos: { x: 4 * (index % 6), y: 4 * Math.floor(index / 6), w: 1 + random.below(4), h: 2 + random.below(3) },
+      fieldConfig: { defaults: { unit: "none", noValue } },
+      options: { colorMode: random.pick(["value", "background"]), textMode: random.pick(["auto", "value_and_name"]) },
+    });
+  });
+  await store(cluster, "digits", { panels });
+  await open("dashboards", { workspace, name: "digits" });
+  await expect(page.locator(".fitted")).toHaveCount(panels.length);
+  const boxes = page.locator(".tile-body, .tile-note, .stat, .fitted");
+  const cut = () => boxes.evaluateAll((all) => all.filter((box) => box.scrollWidth > box.clientWidth).map((box) => box.textContent));
+  for (const width of [1400, 1100, 400]) {
+    await page.setViewportSize({ width, height: 1400 });
+    for (const font of ["serif", "monospace", "sans-serif"]) {
+      await page.locator(".fitted").evaluateAll((all, name) => all.forEach((text) => (text.style.fontFamily = name)), font);
+      await expect.poll(cut, { message: `${font} at ${width} px`, timeout: 15_000 }).toEqual([]);
+    }
+  }
+});
+
 test("small tiles do not break words", async ({ page, cluster, open }) => {
   const kinds = [
     stat("Empty", "nothing"),

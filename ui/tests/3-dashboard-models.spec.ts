@@ -67,10 +67,29 @@ test("All values that are circular or explode are errors, and label values are n
 test("the rate interval is measured for the selectors that use it", async () => {
   const scope = withTimeVariables(new Map(), timing, 15, 15);
   for (const selector of ["m", "a:b ", 'm{a="}[", b=~`x{2}`}', '{"http.requests", a="#"}', "m {\n}"]) {
-    const query = (window: string) => `# don't\nrate(${selector}[${window}]) / rate(other[1m]) + max_over_time(sub[${window}:])`;
+    const query = (window: string) => `# don't\nrate(${selector}[${window}]) / rate(other[1m]) + max_over_time(sub[${window}:15s])`;
     const measure = async (found: string) => (found === selector ? 60 : 300);
     expect(await fitRateInterval(query("${__rate_interval}"), scope, measure)).toBe(query("4m"));
     expect(await fitRateInterval(query("$__rate_interval"), scope, async () => 30)).toBe(query("1m"));
+  }
+});
+
+test("the rate interval follows variables, modifiers and subqueries", async () => {
+  const ends = { "": timing.end, "offset 1d": timing.end - 86_400, "OFFSET -60": timing.end + 60, "@ 9000 offset 1m": 8940 };
+  for (const type of ["custom", "constant", "textbox", "interval"]) {
+    const specs = [
+      { name: "inner", type, query: "$__rate_interval" },
+      { name: "w", type: "custom", query: "$inner" },
+    ];
+    const scope = withTimeVariables(await resolveVariables(specs, inputs), timing, 15, 15);
+    const panel = { type: "timeseries", title: "", gridPos: { x: 0, y: 0, w: 24, h: 4 }, interval: "$w", targets: [{ expr: "m" }] };
+    expect(requestsOf(panel, scope, timing)[0]?.range.step).toBe(60);
+    for (const [modifiers, end] of Object.entries(ends)) {
+      const query = await fitRateInterval(`rate(m[$w] ${modifiers})`, scope, async (_, period) => (period.end === end ? 60 : 0));
+      expect(query).toBe(`rate(m[4m] ${modifiers})`);
+    }
+    for (const [step, window] of Object.entries({ "": "4m", "10s": "1m", "10m": "40m" }))
+      expect(await fitRateInterval(`rate(sum(m)[$w:${step}])`, scope, async () => 0)).toBe(`rate(sum(m)[${window}:${step}])`);
   }
 });
 

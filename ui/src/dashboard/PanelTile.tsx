@@ -41,6 +41,7 @@ const BODIES: Record<string, ComponentType<Content>> = {
 };
 
 function prepare(given: Panel) {
+  if (given.missingElement !== undefined) throw new Error(`The dashboard has no element named "${given.missingElement}".`);
   requireSupported(given);
   const panel = upgrade(given);
   return { panel, Body: supported(BODIES, panel.type, "panel type") };

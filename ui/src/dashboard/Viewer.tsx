@@ -1,9 +1,10 @@
-import { Group, Stack, Title } from "@mantine/core";
+import { Group, Stack, Text, Title } from "@mantine/core";
 import { useMemo } from "react";
 import { dashboardHref, useDashboards } from "../api/dashboards";
 import { Link } from "../components/Link";
 import { Failure, Loaded } from "../components/Loaded";
 import { attempt } from "../lib/attempt";
+import { isUnknownTimeZone } from "../lib/timeZone";
 import { pageHref, useParams } from "../lib/url";
 import { withValues } from "./interpolate";
 import { readDashboard, type Dashboard } from "./read";
@@ -36,6 +37,7 @@ function DashboardView({ name, dashboard }: { name: string; dashboard: Dashboard
     return withValues(withRangeVariables(variables, timing), { __dashboard: title, __timezone: timeZone });
   }, [view.data, title]);
   const timezone = useParams().get("timezone");
+  const zoneName = timezone ?? dashboard.timezone;
   const nested = new Set(nestedVariables(dashboard.rows));
   const inputOf = (name: string) => {
     const variable = view.data?.variables.get(name);
@@ -49,6 +51,9 @@ function DashboardView({ name, dashboard }: { name: string; dashboard: Dashboard
           <TimeZoneSelect current={calendar.timeZone} saved={dashboard.timezone} />
         </TimeControls>
       </Group>
+      {isUnknownTimeZone(zoneName) && (
+        <Text role="status" size="sm" c="orange">{`The time zone "${zoneName}" is unknown. Times are in the browser's time zone.`}</Text>
+      )}
       <Loaded query={view}>
         {(loaded) => (
           <>

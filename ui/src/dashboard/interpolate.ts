@@ -33,6 +33,16 @@ export const STRING_OR_COMMENT = /("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|`[^`]*`|#
 
 export const referencesOf = (text: string) => [...text.matchAll(REFERENCE)].map((match) => match[1] ?? match[2] ?? match[4] ?? "");
 
+/** These differ between queries, so the value of a variable keeps its references to them until a query uses it. */
+const DEFERRED_NAMES = ["__rate_interval", "__rate_interval_ms"];
+
+export const withoutDeferred = (scope: Scope): Scope => new Map([...scope].filter(([name]) => !DEFERRED_NAMES.includes(name)));
+
+const interpolateDeferred = (text: string, scope: Scope) =>
+  text.replace(REFERENCE, (whole) =>
+    referencesOf(whole).some((name) => DEFERRED_NAMES.includes(name)) ? interpolate(whole, scope) : whole,
+  );
+
 export const optionOf = (value: string): Option => ({ text: value, value });
 
 export const withValues = (scope: Scope, values: Record<string, string | number>): Scope =>
@@ -135,7 +145,8 @@ export function interpolateQuery(query: string, scope: Scope): string {
     return replace(part, scope, (name, selection, format) => {
       const isPattern = selection.isPattern && (quote !== "" || selection.selected.length > 1);
       const text = formatted(name, selection, format ?? (isPattern ? "regex" : "raw"));
-      const isVerbatim = (format && format !== "regex") || (selection.isAll && selection.allValue) || quote === "" || quote === "`";
+      if (quote === "") return interpolateDeferred(text, scope);
+      const isVerbatim = (format && format !== "regex") || (selection.isAll && selection.allValue) || quote === "`";
       return isVerbatim ? text : text.replaceAll("\\", "\\\\").replaceAll(quote, `\\${quote}`).replaceAll("\n", "\\n");
     });
   });

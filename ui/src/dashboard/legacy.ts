@@ -52,6 +52,8 @@ interface SingleStat extends Panel, ValueStyle {
   valueName?: string;
   tableColumn?: string;
   colorValue?: boolean;
+  nullPointMode?: string;
+  nullText?: string | null;
   colorBackground?: boolean;
   sparkline?: { show?: boolean };
   gauge?: { show?: boolean; minValue?: number; maxValue?: number };
@@ -166,7 +168,15 @@ function singleStat(old: SingleStat): Panel {
     ...old,
     type: gauge?.show ? "gauge" : "stat",
     fieldConfig: {
-      defaults: { ...valueConfig(old), ...ends, unit: old.format, prefix: prefix ?? "", postfix: postfix ? ` ${postfix.trim()}` : "" },
+      defaults: {
+        ...valueConfig(old),
+        ...ends,
+        nullValueMode: old.nullPointMode,
+        noValue: old.nullText || undefined,
+        unit: old.format,
+        prefix: prefix ?? "",
+        postfix: postfix ? ` ${postfix.trim()}` : "",
+      },
     },
     options: {
       reduceOptions: { calcs: [valueName === "name" ? "last" : valueName], fields },

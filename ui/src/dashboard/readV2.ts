@@ -90,7 +90,7 @@ function declareVariables(owner: Json, { variables, aliases: outer, repeats }: L
 function panelOfItem(item: Json, { elements }: LayoutContext): Panel {
   const name = textOf(objectOf(item.element).name);
   const { value, direction, maxPerRow } = objectOf(item.repeat);
-  const panel = objectOf(own(elements, name) ?? { title: name, type: "missing element" });
+  const panel = objectOf(own(elements, name) ?? { title: name, missingElement: name });
   const position = { x: item.x, y: item.y, w: item.width, h: item.height };
   return {
     ...panelOf({ ...panel, repeat: textOf(value), repeatDirection: direction, maxPerRow }, position),
@@ -122,6 +122,14 @@ function sectionOf(spec: Json, outer: LayoutContext): Row {
   };
 }
 
+/** Finds the references to elements at any depth of an unknown layout, and returns them as items of a grid. */
+function itemsBelow(value: unknown): Json[] {
+  if (typeof value !== "object" || value === null) return [];
+  const { kind, element } = objectOf(value);
+  if (textOf(objectOf(element).name)) return [{ spec: value }];
+  return kind === "ElementReference" ? [{ spec: { element: value } }] : Object.values(value).flatMap(itemsBelow);
+}
+
 function rowsOfLayout(layout: unknown, context: LayoutContext): Row[] {
   const kind = textOf(objectOf(layout).kind);
   const specs = (name: string) => listOf(specOf(layout), name).map(specOf);
@@ -142,7 +150,8 @@ function rowsOfLayout(layout: unknown, context: LayoutContext): Row[] {
     case "TabsLayout":
       return specs("tabs").map((tab) => ({ ...sectionOf(tab, context), isTab: true }));
     default:
-      throw kind ? new Unsupported(`the layout "${kind}"`) : new Error('The dashboard is damaged: a "layout" is missing.');
+      if (kind) return [automaticGrid({ items: itemsBelow(layout) }, context)];
+      throw new Error('The dashboard is damaged: a "layout" is missing.');
   }
 }
 

@@ -96,7 +96,7 @@ export function requestsOf(panel: Panel, scope: Scope, timing: Timing): PanelReq
   const points = numberOf(panel.maxDataPoints) || Math.max(POINTS_MIN, panel.gridPos.w * POINTS_PER_COLUMN);
   const interval = intervalOf(period, Math.min(Math.max(1, points), POINTS_MAX));
   const automatic = withTimeVariables(scope, period, Math.max(interval, timing.scrapeInterval), timing.scrapeInterval);
-  const minimumOf = (owner: Panel | Target) => parseInterval(interpolate(String(owner.interval ?? ""), automatic));
+  const minimumOf = (owner: Panel | Target) => parseInterval(interpolateQuery(String(owner.interval ?? ""), automatic));
   return (panel.targets ?? []).flatMap((target, index) => {
     if (target.hide) return [];
     requirePrometheus(target.datasource ?? panel.datasource, scope);

@@ -113,6 +113,8 @@ export interface Position {
 }
 
 export interface Panel {
+  /** The name of an element that the layout refers to, but that the dashboard lacks. */
+  missingElement?: string;
   type: string;
   title: string;
   gridPos: Position;

@@ -1,6 +1,16 @@
 import { formatDuration } from "../lib/format";
 import { sorted } from "../lib/sort";
-import { ALL, interpolate, optionOf, referencesOf, withAliases, type Option, type Scope, type Selection } from "./interpolate";
+import {
+  ALL,
+  interpolate,
+  optionOf,
+  referencesOf,
+  withAliases,
+  withoutDeferred,
+  type Option,
+  type Scope,
+  type Selection,
+} from "./interpolate";
 import { fitRateInterval, type MeasureInterval } from "./rateInterval";
 import { requirePrometheus, withTimeVariables, type Timing } from "./requests";
 import { own, regexOf, Unsupported, type VariableSpec } from "./schema";
@@ -59,7 +69,7 @@ async function optionsOf(spec: VariableSpec, scope: Scope, { lookUp, measureInte
     case "constant":
     case "textbox":
     case "datasource":
-      return [optionOf(interpolate(query, scope))];
+      return [optionOf(interpolate(query, withoutDeferred(scope)))];
     case "switch":
       return [
         { text: "Off", value: String(spec.options?.[1]?.value ?? false) },
@@ -67,7 +77,7 @@ async function optionsOf(spec: VariableSpec, scope: Scope, { lookUp, measureInte
       ];
     case "custom":
       if (spec.valuesFormat === "json") throw new Unsupported("custom values in JSON");
-      return customOptions(interpolate(query, scope));
+      return customOptions(interpolate(query, withoutDeferred(scope)));
     case "interval":
       return [...(spec.auto ? [{ text: "auto", value: AUTO }] : []), ...customOptions(query)];
     case "adhoc":

@@ -10,6 +10,8 @@ export function timeZoneOf(name: string): string | undefined {
   return name === "utc" ? "UTC" : name;
 }
 
+export const isUnknownTimeZone = (name: string) => !["", "browser", "default"].includes(name) && !timeZoneOf(name);
+
 export const toWallTime = (timeMs: number, timeZone?: string) => new Date(`${formatTime(timeMs, timeZone).replace(" ", "T")}Z`);
 
 /** Returns milliseconds. A time that occurs twice is the earlier one, and a skipped time moves forward. */

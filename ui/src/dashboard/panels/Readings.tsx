@@ -7,6 +7,7 @@ import { hasLegend } from "../frames";
 import { gapValueOf, withGaps } from "../gaps";
 import { formatUnit } from "../units";
 import { NoData, type Content } from "./content";
+import { FittedText } from "./FittedText";
 import { displayOfNoData, readingsOf, type Reading } from "./reduce";
 
 function Missing({ panel }: Content) {
@@ -14,7 +15,7 @@ function Missing({ panel }: Content) {
   if (!shown) return <NoData />;
   return (
     <div className="tile-note" data-color={shown.color && (panel.options?.colorMode ?? "value")} style={styleOf(shown)}>
-      <b className="reading">{shown.text}</b>
+      <FittedText className="reading" text={shown.text} />
     </div>
   );
 }
@@ -76,12 +77,12 @@ export function Stat(content: Content) {
       {(reading, count) => {
         const text = textMode === "name" ? reading.name : textMode === "none" ? "" : reading.text || "No data";
         return (
-          <div className="stat" data-color={reading.text && reading.color && colorMode} style={styleOf({ ...reading, text })}>
+          <div className="stat" data-color={reading.text && reading.color && colorMode}>
             {graphMode === "area" && !reduceOptions?.values && reading.field.labels && <Sparkline {...reading} />}
             {(textMode === "value_and_name" || (textMode === "auto" && isNamed(reading, count))) && (
               <span className="reading-name">{reading.name}</span>
             )}
-            <span className="reading">{text}</span>
+            <FittedText className="reading" text={text} />
           </div>
         );
       }}

@@ -5,6 +5,7 @@ import { drawLines } from "../../graph/drawLines";
 import { selectionAfterClick } from "../../graph/lines";
 import { Plot } from "../../graph/Plot";
 import { display } from "../display";
+import { gapValueOf } from "../gaps";
 import { timeZoneIn } from "../interpolate";
 import { COLUMNS } from "../layout";
 import { reducer } from "../reducers";
@@ -18,7 +19,12 @@ function statistic(id: string): Column<Curve> {
     title,
     isNumeric: true,
     sortBy: ({ field }) => reduce(field.values) ?? undefined,
-    cell: ({ field }) => (isCount ? reduce(field.values) : display(field, reduce(field.values)).text),
+    cell: ({ field }) => {
+      const value = reduce(field.values);
+      // Missing samples have been replaced already, so this null stands for NaN or infinity, which is drawn as a gap.
+      if (value === null && gapValueOf(field.config) !== null) return "";
+      return isCount ? value : display(field, value).text;
+    },
   };
 }
 

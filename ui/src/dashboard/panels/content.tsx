@@ -4,6 +4,7 @@ import type { StyledFrame } from "../display";
 import type { Answer } from "../frames";
 import type { Scope } from "../interpolate";
 import type { Panel } from "../schema";
+import { FittedText } from "./FittedText";
 
 /** What the body of a panel is given. */
 export interface Content {
@@ -15,7 +16,7 @@ export interface Content {
 
 export const NoData = ({ text }: { text?: string }) => (
   <Text className="tile-note" size="sm" c="dimmed">
-    {text || "No data"}
+    <FittedText text={text || "No data"} />
   </Text>
 );
 

@@ -1,5 +1,7 @@
+import { attempt } from "../../lib/attempt";
 import { display, styleFrames, type Display, type StyledField, type StyledFrame } from "../display";
 import { rowsOf, type Cell } from "../frames";
+import { withGaps } from "../gaps";
 import { reducer } from "../reducers";
 import { regexOf, type Panel, type PanelOptions } from "../schema";
 
@@ -13,16 +15,24 @@ export interface Reading extends Display {
 
 const ROWS_DEFAULT = 25;
 
+/** Applies "null as zero" to a time series. The first and the last value remain those of samples. */
+function withZeros(frame: StyledFrame, field: StyledField, calculation: string): StyledField {
+  if (field.config.nullValueMode !== "null as zero" || field.type !== "number" || /^(first|last|current)/.test(calculation)) return field;
+  const timeline = attempt(() => withGaps(frame, field, 0));
+  return timeline instanceof Error ? field : { ...field, values: timeline.values };
+}
+
 /** Reduces each chosen field to one value, or with `values` takes each of its rows. */
 export function readingsOf(frames: StyledFrame[], { calcs, fields, values, limit }: PanelOptions["reduceOptions"] = {}): Reading[] {
   const isChosen = ({ type, name, original = name }: StyledField) =>
     fields ? [name, original].some((one) => one === fields || regexOf(fields).test(one)) : type === "number";
   if (!values) {
-    const { reduceField, isCount } = reducer(calcs ? (calcs[0] ?? "last") : "lastNotNull");
+    const calculation = calcs ? (calcs[0] ?? "last") : "lastNotNull";
+    const { reduceField, isCount } = reducer(calculation);
     return frames.flatMap((frame) =>
       frame.fields.filter(isChosen).map((field) => {
         const shown = isCount ? { ...field, config: { ...field.config, unit: "none" } } : field;
-        const value = reduceField(field);
+        const value = reduceField(withZeros(frame, field, calculation));
         return { ...display(shown, value), value, name: field.name, field, frame };
       }),
     );
