@@ -8,10 +8,11 @@ use crate::rpc::{NodeService, ProbeOnly, probe_reply};
 use crate::services::Services;
 use crate::{metrics, recover};
 use api::access;
+use api::replacement::basic_auth;
 use api::server::router::{self, Shared};
 use api::server::serve::{Drained, ServeLimits, serve};
 use api::{ApiHandle, ApiParts};
-use base::config::{Config, Replacement};
+use base::config::{Address, Config, Replacement};
 use base::host::{Host, Listen, System};
 use base::signals::{StopOn, StopSignals};
 use base::task::essential;
@@ -80,6 +81,14 @@ pub enum AppError {
     /// Certificates.
     #[error(transparent)]
     Tls(#[from] TlsError),
+    /// The `basic_auth_users` of `flotilla prometheus`.
+    #[error("--web.config.file {}: {source}", path.display())]
+    Users {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong.
+        source: basic_auth::UsersError,
+    },
     /// The database.
     #[error(transparent)]
     Database(#[from] database::OpenError),
@@ -113,7 +122,8 @@ fn run_until_signal(config: Config, stop_on: StopOn) -> BoxFuture<'static, Resul
         // Before anything is written: a wrong key leaves the directory as it is.
         NodeKeys::check(&config.node.data, config.storage.encryption_key_file.as_deref())?;
         let tls = Tls::open(&config)?;
-        pid_file::write(&config.node.data).map_err(|source| AppError::DataDirectory { path: config.node.data.clone(), source })?;
+        let prepared = pid_file::write(&config.node.data).and_then(|()| replacement::size_limit::mark_directory(&config));
+        prepared.map_err(|source| AppError::DataDirectory { path: config.node.data.clone(), source })?;
         let _certificates = AbortOnDropHandle::new(tokio::spawn(essential("certificates", tls.clone().watch(hangups.clone()))));
         let Door { shared, http, http_stop } = open_door(&config, &System, &tls).await?;
         let started = tokio::select! {
@@ -127,7 +137,10 @@ fn run_until_signal(config: Config, stop_on: StopOn) -> BoxFuture<'static, Resul
         if let Some(replacement) = started.node.cluster().config().replacement.clone() {
             started.node.cluster().tasks().spawn("history of Prometheus", replacement::run(Arc::clone(&started.node), shared, replacement));
         }
-        let signal = signals.next().await;
+        let signal = tokio::select! {
+            signal = signals.next() => signal,
+            () = started.node.replacement().quit_requested() => "/-/quit",
+        };
         tracing::info!(signal, "stopping");
         tokio::select! {
             () = stop(started, http_stop, http) => tracing::info!("stopped"),
@@ -172,17 +185,33 @@ async fn open_door<H: Host>(config: &Config, host: &H, tls: &Tls) -> Result<Door
     let http_stop = CancellationToken::new();
     let limits =
         ServeLimits { connections: connections::HttpBudget::current(config).incoming, drain: HTTP_DRAIN, ..ServeLimits::default() };
-    let Replacement { route_prefix, changes, .. } = config.replacement.clone().unwrap_or_default();
+    let Replacement { route_prefix, changes, users_file, .. } = config.replacement.clone().unwrap_or_default();
     let routes = router::build(shared.clone().limited_to(changes)).merge(api::ui::files::router(crate::UI_ASSETS, &config.auth));
-    let routes = router::with_prefix(routes, &route_prefix);
+    let mut routes = router::with_prefix(routes, &route_prefix);
+    if let Some(path) = users_file {
+        routes = basic_auth::guard(routes, &path, config.auth.is_on).map_err(|source| AppError::Users { path, source })?;
+    }
     let serving = serve(http, tls.web.clone(), routes, limits, http_stop.clone().cancelled_owned());
     let http = tokio::spawn(essential("HTTP server", serving));
     Ok(Door { shared, http, http_stop })
 }
 
-async fn bind_rpc<H: Host>(config: &Config, host: &H, tls: &Tls, dialer: &Dialer) -> Result<RpcServer<H::Listener>, AppError> {
+async fn bind_rpc<H: Host>(config: &mut Config, host: &H, tls: &Tls, dialer: &Dialer) -> Result<RpcServer<H::Listener>, AppError> {
     let failed = |source| AppError::Io { what: "RPC listener", source };
-    let listener = host.bind(&config.rpc.listen_address).await.map_err(failed)?;
+    let default = config.replacement.as_ref().and_then(|replacement| replacement.default_rpc_address.as_ref());
+    let listener = match host.bind(&config.rpc.listen_address).await {
+        // Several Prometheus servers on one host differ only in their HTTP ports.
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse && default == Some(&config.rpc.listen_address) => {
+            let ip = config.rpc.listen_address.host().to_owned();
+            let listener = host.bind(&Address::new(&ip, 0)).await.map_err(failed)?;
+            let address = Address::new(&ip, listener.port().map_err(failed)?);
+            tracing::info!(%address, "the default RPC port is in use, so the node takes another");
+            config.rpc.listen_address = address.clone();
+            config.rpc.advertise_address = address;
+            listener
+        }
+        bound => bound.map_err(failed)?,
+    };
     listener.limit_stalls().map_err(failed)?;
     Ok(RpcServer::new(listener, tls.rpc.as_ref().map(|rpc| Arc::clone(&rpc.acceptor)), dialer.traffic().clone()))
 }
@@ -195,7 +224,7 @@ struct Started<L: Listen> {
 }
 
 async fn start<H: Host>(
-    config: Config,
+    mut config: Config,
     host: &H,
     tls: Tls,
     shared: &Shared,
@@ -206,7 +235,7 @@ async fn start<H: Host>(
     let peers = Peers::dialling(dialer.clone());
     let mut bound = None;
     if identity.membership.is_none() {
-        let rpc = bound.insert(bind_rpc(&config, host, &tls, &dialer).await?);
+        let rpc = bound.insert(bind_rpc(&mut config, host, &tls, &dialer).await?);
         let callers = Arc::default();
         let key_id = NodeKeys::check(&config.node.data, config.storage.encryption_key_file.as_deref())?;
         let probes = rpc.serve_probes(ProbeOnly { reply: probe_reply(&config, &identity, key_id.clone()), callers: Arc::clone(&callers) });
@@ -228,7 +257,7 @@ async fn start<H: Host>(
     // Only now: nodes that start together would each wait for the answer of a socket that nobody serves yet.
     let rpc = match bound {
         Some(rpc) => rpc,
-        None => bind_rpc(&config, host, &tls, &dialer).await?,
+        None => bind_rpc(&mut config, host, &tls, &dialer).await?,
     };
     let machines = Machines::default();
     let services = Services::new(database::open(config, host, identity, peers, heard, exposition, Arc::new(machines.clone()))?);

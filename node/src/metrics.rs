@@ -38,5 +38,6 @@ pub fn describe() {
     scraper::metrics::describe();
     forward::metrics::describe();
     api::metrics::describe();
+    api::replacement::gauges::describe();
     describe_gauge!(BUILD_INFO, "Always 1. The labels give the version of this binary.");
 }

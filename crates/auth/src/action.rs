@@ -191,6 +191,8 @@ actions! {
     GetIngestRules = "aps:GetIngestRules", Workspace, Identity, None;
     /// Changes them.
     PutIngestRules = "aps:PutIngestRules", Workspace, Identity, None;
+    /// Uploads and deletes dashboards, as `aps:PutIngestRules` does too. Only a statement with this full name allows it.
+    PutDashboard = "aps:PutDashboard", Workspace, Identity, None;
     /// Changes, seeks, pauses and resumes remote write destinations. It also needs unrestricted `aps:QueryMetrics`.
     PutForwarding = "aps:PutForwarding", Workspace, Identity, None;
 

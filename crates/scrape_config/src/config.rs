@@ -31,6 +31,8 @@ pub use redact::redact;
 
 pub(crate) use reader::{labels, sections_of};
 
+pub use reader::size as parse_size;
+
 use crate::LabelSet;
 use crate::alertmanager::Alerting;
 use crate::destination::Destination;
@@ -47,7 +49,7 @@ const IGNORED: [(&str, &str); 4] = [
     ("remote_read", "queries read only the samples that Flotilla stores"),
     (
         "storage",
-        "retention and the windows for late samples are settings of Flotilla; only `flotilla prometheus` applies retention.time, when it starts",
+        "retention and the windows for late samples are settings of Flotilla; only `flotilla prometheus` applies those of tsdb, when it starts",
     ),
     ("tracing", "Flotilla exports no traces"),
     ("runtime", "it configures the Go runtime"),

@@ -3,6 +3,7 @@
 use crate::access::{Gate, Recorder};
 use crate::admin::health::Monitor;
 use crate::prometheus::status::Build;
+use crate::replacement::ReplacementState;
 use cluster::ClusterHandle;
 use control_groups::{ControlReplicas, Machines};
 use cost::CostHandle;
@@ -47,6 +48,7 @@ pub struct ApiHandle {
     gate: Gate,
     audit: Recorder,
     monitor: Monitor,
+    replacement: ReplacementState,
     start_time_ms: i64,
 }
 
@@ -56,7 +58,14 @@ impl ApiHandle {
     pub fn new(parts: ApiParts) -> Self {
         let start_time_ms = parts.db.cluster.clock().now_ms();
         let gate = Gate::new(parts.db.cluster.config());
-        Self { parts, gate, audit: Recorder::default(), monitor: Monitor::default(), start_time_ms }
+        Self {
+            parts,
+            gate,
+            audit: Recorder::default(),
+            monitor: Monitor::default(),
+            replacement: ReplacementState::default(),
+            start_time_ms,
+        }
     }
 
     /// The cluster layer.
@@ -153,6 +162,12 @@ impl ApiHandle {
     #[must_use]
     pub fn audit(&self) -> &Recorder {
         &self.audit
+    }
+
+    /// What the tasks of `flotilla prometheus` share with the handlers.
+    #[must_use]
+    pub fn replacement(&self) -> &ReplacementState {
+        &self.replacement
     }
 
     pub(crate) fn control_machines(&self) -> &Machines<WorkspaceState> {

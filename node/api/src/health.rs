@@ -169,7 +169,7 @@ fn lagging_replica(node: &ApiHandle) -> Option<String> {
 /// The process's metrics in the text format.
 #[must_use]
 pub fn metrics(node: &ApiHandle) -> Response {
-    let text = ingest::self_metrics::text(node.cluster()).unwrap_or_default();
+    let text = ingest::self_metrics::text(node.cluster()).unwrap_or_default() + &crate::replacement::gauges::text(node);
     let mut response = respond::text(StatusCode::OK, text);
     response.headers_mut().insert(axum::http::header::CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
     response

@@ -204,6 +204,12 @@ pub(crate) static CREATE_WORKSPACE: Route =
 /// Reloads the operator's files on all nodes.
 static RELOAD: Route = row(POST_OR_PUT, "/-/reload", Action::ChangeCluster, WorkspaceSource::None, Endpoint::ReloadConfiguration);
 
+/// Only `flotilla prometheus` answers these.
+static REPLACEMENT: [Route; 2] = [
+    row(POST_OR_PUT, "/-/quit", Action::ChangeCluster, WorkspaceSource::None, Endpoint::Quit),
+    row(POST_OR_PUT, "/api/v1/admin/tsdb/snapshot", Action::ChangeCluster, WorkspaceSource::None, Endpoint::Snapshot),
+];
+
 /// The base address of a workspace, with which clients check their connection.
 static WORKSPACE_BASE: Route = early(MethodFilter::GET, "/workspaces/{id}/", Endpoint::Ready);
 
@@ -285,6 +291,7 @@ pub fn all() -> impl Iterator<Item = &'static Route> {
     of_workspaces
         .chain(&OTHERS)
         .chain([&CREATE_WORKSPACE, &RELOAD, &WORKSPACE_BASE])
+        .chain(&REPLACEMENT)
         .chain(&recovery::ROUTES)
         .chain(&ceilings::ROUTES)
         .chain(&grants::ROUTES)

@@ -8,6 +8,7 @@ use std::time::Duration;
 use axum::http::Method;
 use base::client::{ClientError, Credentials, HttpClient, Trust};
 use base::config::{Address, AddressError};
+use percent_encoding::percent_decode_str;
 
 /// Time for one whole answer.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -24,6 +25,8 @@ pub struct Target {
     pub path: String,
     /// How it is asked where it speaks HTTPS.
     pub secure: Option<Secure>,
+    /// The user and the password of the URL.
+    pub credentials: Credentials,
 }
 
 /// How a server is asked that speaks HTTPS.
@@ -80,7 +83,7 @@ pub enum ProbeError {
 impl Target {
     /// Makes a target.
     pub fn new(address: Address, path: &str) -> Self {
-        Target { address, path: path.to_owned(), secure: None }
+        Target { address, path: path.to_owned(), secure: None, credentials: Credentials::None }
     }
 
     /// Parses `http://HOST:PORT/PATH`; without a path it is `/`. For `https` the files of `trust` are read.
@@ -92,13 +95,15 @@ impl Target {
         let (scheme, rest) = url.split_once("://").filter(|(scheme, _)| ["http", "https"].contains(scheme)).ok_or_else(not_http)?;
         let split = rest.find('/').unwrap_or(rest.len());
         let (authority, path) = rest.split_at(split);
+        let (user, authority) = authority.rsplit_once('@').map_or((None, authority), |(user, host)| (Some(user), host));
+        let credentials = user.map_or(Credentials::None, |user| Credentials::Basic(percent_decode_str(user).decode_utf8_lossy().into()));
         if path.contains(|c: char| c.is_whitespace() || c.is_control()) {
             return Err(not_http());
         }
         let path = if path.is_empty() { "/" } else { path };
         let target = Target::new(Address::parse_dialable(authority)?, path);
         let secure = (scheme == "https").then(|| Secure::new(trust)).transpose()?;
-        Ok(Target { secure, ..target })
+        Ok(Target { secure, credentials, ..target })
     }
 
     /// Sends a GET and returns the status code of the answer.
@@ -111,7 +116,7 @@ impl Target {
             None => ("http", HttpClient::plain(PROBE_TIMEOUT, BODY_BYTES_MAX)?),
         };
         let url = format!("{scheme}://{}{}", self.address, self.path);
-        Ok(client.ask(Method::GET, &url, &[], &Credentials::None).await?.status().as_u16())
+        Ok(client.ask(Method::GET, &url, &[], &self.credentials).await?.status().as_u16())
     }
 
     /// Returns when an answer is 200; asks again `interval` after each other outcome.

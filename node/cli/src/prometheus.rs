@@ -2,27 +2,28 @@
 
 mod files;
 mod reserve;
+mod size_limit;
 #[cfg(test)]
 mod tests;
 
 use crate::args::ServeArgs;
 use crate::help::is_listed;
 use base::config::settings::{self as s, Setting};
-use base::config::{AlertRestore, Changes, Machine, QueryFeatures, Replacement};
+use base::config::{Address, AlertRestore, Changes, Machine, QueryFeatures, Replacement, SizeLimit};
 use clap::{Args, FromArgMatches};
 use meta::retention::{DAY_MS, RETENTION_DAYS_MAX};
 use reserve::{reduced_reserve_bytes, volume_bytes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// The flags that Prometheus has without a value. Each also has a form with `no-`.
+/// The flags without a value. Each also has a form with `no-`.
 const SWITCHES: &str = "web.enable-admin-api web.enable-lifecycle web.enable-remote-write-receiver web.enable-otlp-receiver agent \
     config.auto-reload auto-gomaxprocs auto-gomemlimit storage.tsdb.no-lockfile storage.tsdb.allow-overlapping-blocks \
     storage.tsdb.allow-overlapping-compaction storage.tsdb.wal-compression storage.agent.wal-compression storage.agent.no-lockfile \
-    alertmanager.drain-notification-queue-on-shutdown scrape.adjust-timestamps";
+    alertmanager.drain-notification-queue-on-shutdown scrape.adjust-timestamps confirm-retention-size";
 /// The flags with a value that are translated here. The others with a meaning are settings of `serve` too.
 const TRANSLATED: &str = "config.file storage.tsdb.path storage.tsdb.retention storage.tsdb.retention.time web.config.file \
-    web.external-url web.route-prefix rules.alert.for-outage-tolerance rules.alert.for-grace-period";
+    storage.tsdb.retention.size web.external-url web.route-prefix rules.alert.for-outage-tolerance rules.alert.for-grace-period";
 /// How the names of the flags without an effect begin.
 const WITHOUT_EFFECT: &str = "alertmanager. auto-gomemlimit. config.auto-reload- rules.max-concurrent-evals \
     scrape.discovery-reload-interval scrape.name-escaping-scheme scrape.timestamp-tolerance storage.agent. storage.remote. storage.tsdb. \
@@ -171,6 +172,8 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
     let (changes, has_admin_api) =
         (Changes { remote_write, otlp, reload: take("web.enable-lifecycle", "") }, take("web.enable-admin-api", ""));
 
+    let is_size_confirmed = take("confirm-retention-size", "");
+
     let flags = &mut serve.flags;
     let is_given = |flags: &base::config::Flags, setting: &Setting| flags.get(setting).is_some() || is_set(&setting.env_name());
     let has_auth = [&s::AUTH_ENABLED, &s::AUTH_ROOT_ACCESS_KEY, &s::AUTH_ROOT_ACCESS_KEY_FILE].iter().any(|one| is_given(flags, one));
@@ -178,13 +181,16 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
     let config_file = PathBuf::from(sorted.value("config.file").unwrap_or("prometheus.yml"));
     let (tsdb_path, retention_ms) =
         (PathBuf::from(sorted.value("storage.tsdb.path").unwrap_or("data")), sorted.retention_ms(&config_file)?);
+    let data = flags.get(&s::NODE_DATA).map_or_else(|| tsdb_path.join(DATA), PathBuf::from);
+    let mut warnings = Vec::new();
+    let size_bytes = size_limit::read(sorted.value(size_limit::FLAG), &config_file, &data, &mut warnings)?;
+    let reserve_bytes = volume_bytes(&data).and_then(|volume| reduced_reserve_bytes(volume, size_bytes));
+    let has_rpc_address = joins || is_given(flags, &s::RPC_LISTEN_ADDRESS) || is_given(flags, &s::RPC_ADVERTISE_ADDRESS);
     // With a limit of size alone, Prometheus has none of time.
-    let has_size = sorted.without_effect.contains("--storage.tsdb.retention.size") || files::has_size_limit(&config_file);
-    let initial_ms = retention_ms.or((!has_size).then_some(RETENTION_MS_DEFAULT));
+    let initial_ms = retention_ms.unwrap_or(if size_bytes.is_some() { RETENTION_DAYS_MAX * DAY_MS } else { RETENTION_MS_DEFAULT });
     let (features, unknown): (Vec<&str>, Vec<&str>) =
         sorted.features.iter().map(String::as_str).partition(|name| QueryFeatures::parse(name).is_ok());
     let external_url = sorted.value("web.external-url").filter(|url| url.contains("://"));
-    let data = flags.get(&s::NODE_DATA).map_or_else(|| tsdb_path.join(DATA), PathBuf::from);
     let settings: [(&Setting, Option<String>); 13] = [
         (&s::COMPAT_PROMETHEUS, Some("true".to_owned())),
         (&s::SCRAPE_CONFIG_FILE, Some(config_file.display().to_string())),
@@ -198,8 +204,8 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
         (&s::WEB_LISTEN_ADDRESS, Some(":9090".to_owned())),
         (&s::WEB_EXTERNAL_URL, external_url.map(str::to_owned)),
         (&s::WEB_ENABLE_ADMIN_API, has_admin_api.then(|| "true".to_owned())),
-        (&s::STORAGE_RETENTION, initial_ms.map(model::time::format_duration)),
-        (&s::STORAGE_MIN_FREE, volume_bytes(&data).and_then(reduced_reserve_bytes).map(|bytes| bytes.to_string())),
+        (&s::STORAGE_RETENTION, Some(model::time::format_duration(initial_ms))),
+        (&s::STORAGE_MIN_FREE, reserve_bytes.map(|bytes| bytes.to_string())),
         (&s::QUERY_ENABLE_FEATURE, Some(features.join(","))),
     ];
     let mut ignored = Vec::new();
@@ -214,14 +220,8 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
     let unknown = unknown.into_iter().filter(|name| !is_listed(ALWAYS_ON, name)).map(|name| format!("--enable-feature={name}"));
     let switches = sorted.switches.iter().filter(|name| *name != "config.auto-reload").map(|name| format!("--{name}"));
     let unused: Vec<String> = sorted.without_effect.iter().cloned().chain(switches).chain(unknown).collect();
-    let mut warnings = Vec::from_iter((!unused.is_empty()).then(|| format!("these flags have no effect: {}", unused.join(", "))));
+    warnings.extend((!unused.is_empty()).then(|| format!("these flags have no effect: {}", unused.join(", "))));
     warnings.extend((!ignored.is_empty()).then(|| format!("these keys of --web.config.file have no effect: {}", ignored.join(", "))));
-    if initial_ms.is_none() {
-        warnings.push(format!(
-            "retention is by time only, and is {} unless --storage.tsdb.retention.time is set",
-            s::STORAGE_RETENTION.default
-        ));
-    }
     let window_ms = files::out_of_order_window_ms(&config_file)?;
     if window_ms > Some(DAY_MS) {
         warnings.push("out_of_order_time_window is limited to 1d".to_owned());
@@ -234,6 +234,10 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
         changes: (!has_auth).then_some(changes),
         host_name: Machine::read().host_name,
         alert_restore: sorted.alert_restore()?,
+        size_limit: size_bytes.map(|bytes| SizeLimit { bytes, is_confirmed: is_size_confirmed }),
+        users_file: sorted.value("web.config.file").map(PathBuf::from),
+        may_quit: changes.reload,
+        default_rpc_address: Address::parse(s::RPC_LISTEN_ADDRESS.default).ok().filter(|_| !has_rpc_address),
     };
     Ok(Translation { serve, replacement, warnings })
 }

@@ -117,6 +117,11 @@ async fn dashboards_are_authorized_audited_encrypted_and_restored() {
         assert_eq!(world.ask(&restricted, method.clone(), path).await.0, 403, "{method} {path}");
     }
 
+    let editor = world.user("editor", &["aps:PutDashboard"], json!("*")).await;
+    root.succeed(Method::PUT, &format!("{LIST}/b"), board("b").to_string()).await;
+    assert!(world.ask(&editor, Method::DELETE, &format!("{LIST}/b")).await.0.is_success());
+    assert_eq!(root.data("/api/v1/audit?action=aps:PutDashboard&decision=allowed").await[0]["target"]["dashboard"], "b");
+
     up.kill(1..=1);
     assert_eq!(root.data(&path).await["dashboard"], board(NEEDLES[0]));
     backup_job(root.url(), "create");

@@ -50,6 +50,7 @@ mod key_providers;
 mod keys;
 mod large;
 mod legacy;
+mod limit_health;
 mod limits;
 mod long_queries;
 mod manual;

@@ -1,6 +1,9 @@
 //! `flotilla prometheus`, and what `--prometheus-compat` changes.
 
+mod metrics;
+mod storage;
 mod swap;
+mod web;
 
 use crate::support::scrape::{flag, json_of, write};
 use crate::support::{Caller, DAY_MS, Node, Single, ctl, eventually, files, flotilla, free_ports, get, now_ms, request, run, series};

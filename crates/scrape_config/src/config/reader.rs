@@ -219,7 +219,8 @@ pub(super) fn duration(section: &Section<'_>, key: &'static str) -> Result<Optio
 }
 
 /// Reads a size such as `10MB` or `1MiB512KiB`. Every unit is a power of 1024. A negative size counts as 0.
-pub(super) fn size(text: &str) -> Option<u64> {
+#[must_use]
+pub fn size(text: &str) -> Option<u64> {
     let is_digit = |c: char| c.is_ascii_digit() || c == '.';
     let mut rest = text.strip_prefix(['+', '-']).unwrap_or(text);
     if rest == "0" {

@@ -1,6 +1,6 @@
 //! Decides on a request of a known principal. The decision depends only on the meta state and on the request.
 //!
-//! The route's own action must be allowed. Everything else here only restricts that decision:
+//! The route's own action must be allowed, or for a dashboard `aps:PutDashboard`. Everything else here only restricts that decision:
 //!
 //! - A `Deny` under another name of the same operation applies too ([`aliases`]).
 //! - A `Deny` on a workspace applies to all that belongs to it: its namespaces, its scrapers, and the cluster's routes that name it.
@@ -29,6 +29,8 @@ const WRITES: [Action; 3] = [Action::RemoteWrite, Action::ImportSamples, Action:
 /// The decision on one subject of a request.
 #[derive(Clone, Debug)]
 pub(crate) struct Verdict {
+    /// The action that was decided on.
+    pub(crate) action: Action,
     /// What the policies say, with the deciding statement.
     pub(crate) decision: Decision,
     /// The series that the request may read.
@@ -65,10 +67,26 @@ pub(crate) struct Decider<'a> {
 impl Decider<'_> {
     /// Decides on a request to `endpoint`. Without an endpoint, only the subject's own action counts.
     pub(crate) fn decide(&self, endpoint: Option<Endpoint>, subject: &Subject) -> Verdict {
+        let mut verdict = self.decide_action(endpoint, subject);
+        if verdict.is_allowed() || !endpoint.is_some_and(Endpoint::changes_dashboard) {
+            return verdict;
+        }
+        // A wildcard does not count. A policy that allows all but `aps:PutIngestRules` would otherwise gain access with an upgrade.
+        let narrow = Subject { action: Action::PutDashboard, ..subject.clone() };
+        if self.is_named_or(&narrow, |identity| identity.decide_action(endpoint, subject).is_allowed()) {
+            return self.decide_action(endpoint, &narrow);
+        }
+        if let Some(message) = verdict.denial.as_mut().filter(|_| verdict.decision.denial == Some(Denial::NotAllowed)) {
+            message.push_str("; to allow only dashboards, name aps:PutDashboard in full");
+        }
+        verdict
+    }
+
+    fn decide_action(&self, endpoint: Option<Endpoint>, subject: &Subject) -> Verdict {
         let decision = self.authorise(subject, subject.action, &subject.resource);
         let workspace = subject.workspace.as_deref().unwrap_or("");
         let (reads, writes) = (Scope::of(&decision.label_matchers, workspace), Scope::of(&decision.required_labels, workspace));
-        let mut verdict = Verdict { decision, reads, writes, denial: None };
+        let mut verdict = Verdict { action: subject.action, decision, reads, writes, denial: None };
         if !verdict.decision.is_allowed() {
             let mut message = denial_message(self.principal, self.view.home, subject.action, &subject.resource);
             if verdict.decision.denial == Some(Denial::NotAllowed) && workspace == WorkspaceId::SYSTEM && subject.action.changes_series() {

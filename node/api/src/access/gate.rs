@@ -297,6 +297,9 @@ impl Gate {
         // Of what is allowed nothing is told, unless it may yet be refused for what it touches.
         if trail.is_kept || !verdict.is_allowed() || !verdict.writes.is_all() {
             trail.who = Who::known(&principal, &self.home);
+            if verdict.action != subject.action {
+                trail.action = Some(verdict.action);
+            }
             trail.concerns(&subject.resource);
             trail.decision = Judgement::from(&verdict.decision);
         }

@@ -228,6 +228,8 @@ fn is_kept(endpoint: Endpoint) -> bool {
             | E::Readers(_)
             | E::CreateChosenWorkspace
             | E::ReloadConfiguration
+            | E::Quit
+            | E::Snapshot
             | E::PutBlockedQueries
             | E::Recovery(_)
             | E::Cluster(C::ScaleWorkspace | C::CancelScale | C::RotateKey | C::RewrapKey)

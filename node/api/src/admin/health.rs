@@ -27,7 +27,7 @@ pub(crate) use agreement::{WRONG_KEY, shown_difference};
 pub(crate) use assess::{assess, is_former};
 pub(crate) use key_files::keys as encryption_keys;
 pub(crate) use monitor::Monitor;
-pub use monitor::{report_certificates, report_import, run};
+pub use monitor::{report_certificates, run};
 pub(crate) use observe::{Observations, current_leader, notes};
 
 use crate::ApiHandle;

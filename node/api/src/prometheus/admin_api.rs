@@ -38,7 +38,7 @@ pub async fn clean_tombstones(node: &Arc<ApiHandle>, workspace: &WorkspaceRecord
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-fn ensure_enabled(node: &ApiHandle) -> Result<(), ApiError> {
+pub(crate) fn ensure_enabled(node: &ApiHandle) -> Result<(), ApiError> {
     if node.cluster().config().web.enable_admin_api { Ok(()) } else { Err(ApiError::new(ErrorType::Unavailable, "admin APIs disabled")) }
 }
 

@@ -163,7 +163,9 @@ fn rule_json<'a>(
             (None, _) => "unknown",
         },
         last_error,
-        skipped: stats.filter(|stats| stats.is_skipped).map(|_| "an outage has left a gap in the samples that this rule reads"),
+        skipped: stats
+            .filter(|stats| stats.is_skipped)
+            .map(|_| "an outage or a running import has left a gap in the samples that this rule reads"),
         evaluation_time: stats.map_or(0.0, |stats| stats.duration.as_secs_f64()),
         last_evaluation: stats.and(group.slot_ms).map_or_else(|| NEVER.to_owned(), time_text),
         samples_read: stats.map_or(0, |stats| stats.samples_read),

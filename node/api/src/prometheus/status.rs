@@ -24,7 +24,7 @@ pub struct Build {
     pub date: &'static str,
 }
 
-pub(super) fn success(data: &Value) -> Response {
+pub(crate) fn success(data: &Value) -> Response {
     let mut success = Success::begin();
     success.out.extend_from_slice(data.to_string().as_bytes());
     respond::json(success.finish(Annotations { warnings: &[], infos: &[] }))
@@ -57,7 +57,7 @@ pub(super) fn flags(node: &ApiHandle, workspaces: &Federation) -> Result<Respons
     let duration = |duration: Duration| format_duration(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX));
     let least = |own: usize, quota: Option<u64>| quota.unwrap_or(u64::MAX).min(own as u64).to_string();
     let samples_max = least(config.query.max_samples, workspace.quotas.max_samples_per_query);
-    Ok(success(&json!({
+    let mut flags = json!({
         "enable-feature": feature_names(&config.query.features),
         "query.lookback-delta": duration(config.query.lookback_delta),
         "query.max-concurrency": least(config.query.max_concurrency, workspace.quotas.max_query_concurrency),
@@ -68,7 +68,11 @@ pub(super) fn flags(node: &ApiHandle, workspaces: &Federation) -> Result<Respons
         "web.enable-admin-api": config.web.enable_admin_api.to_string(),
         "web.enable-lifecycle": config.scrape.has_files().to_string(),
         "web.enable-remote-write-receiver": "true",
-    })))
+    });
+    if let Some(limit) = config.replacement.as_ref().and_then(|replacement| replacement.size_limit) {
+        flags["storage.tsdb.retention.size"] = format!("{}B", limit.bytes).into();
+    }
+    Ok(success(&flags))
 }
 
 fn feature_names(features: &QueryFeatures) -> String {

@@ -40,6 +40,8 @@ pub enum Endpoint {
     Cluster(ClusterEndpoint),
     ShardDigest,
     ReloadConfiguration,
+    Quit,
+    Snapshot,
     CreateChosenWorkspace,
     ShowBlockedQueries,
     PutBlockedQueries,
@@ -51,6 +53,13 @@ pub enum Endpoint {
     Metrics,
     Page(PageEndpoint),
     Ui(UiEndpoint),
+}
+
+impl Endpoint {
+    /// Whether it uploads or deletes a dashboard.
+    pub(crate) const fn changes_dashboard(self) -> bool {
+        matches!(self, Self::Readers(ReadersEndpoint::PutDashboard | ReadersEndpoint::PutCostDashboard | ReadersEndpoint::DeleteDashboard))
+    }
 }
 
 /// The endpoints of the Prometheus API and of Mimir's cardinality API that take parameters from the URL or from a form.

@@ -64,6 +64,8 @@ impl Endpoint {
             Self::Ui(UiEndpoint::PolicyDocument) => "Takes `policy` or `role`.",
             Self::Ui(UiEndpoint::CheckAlertmanager) => "Takes an Alertmanager definition as the YAML body.",
             Self::Ui(UiEndpoint::CheckRules) => "Takes a rule group as the YAML body.",
+            Self::Quit | Self::Snapshot => "Only in `flotilla prometheus`.",
+            _ if self.changes_dashboard() => "`aps:PutDashboard` allows it too.",
             Self::Healthy => "The liveness check.",
             Self::Ready => "The readiness check.",
             _ => "",

@@ -8,12 +8,13 @@ use crate::admin::{
     active_api, audit_api, backup_api, blocked_api, ceilings_api, cluster_api, digest_api, ingest_api, limits_api, recovery_api,
     retention_api,
 };
+use crate::http::error::plain;
 use crate::http::params::Params;
 use crate::routes::Endpoint;
-use crate::{ApiHandle, admin, amp, health, otlp, ui};
+use crate::{ApiHandle, admin, amp, health, otlp, replacement, ui};
 use axum::body::Body;
-use axum::http::Request;
 use axum::http::request::Parts;
+use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse, Response};
 use model::limits::WORKSPACES_PER_QUERY_MAX;
 use std::collections::HashMap;
@@ -68,6 +69,9 @@ pub(super) async fn dispatch(
         }
         E::ShardDigest => digest_api::answer(node, part("shard")).await.into_response(),
         E::ReloadConfiguration => Box::pin(admin::reload_api::reload(node)).await,
+        E::Quit | E::Snapshot if node.cluster().config().replacement.is_none() => plain(StatusCode::NOT_FOUND, "404 page not found"),
+        E::Quit => replacement::quit(node),
+        E::Snapshot => replacement::snapshot(node).await.into_response(),
         E::AllQueries => active_api::list(node, None),
         E::CancelAnyQuery => active_api::cancel(node, None, part("id")).into_response(),
         E::Sts => access::sts::answer(node, request, trail).await,

@@ -34,7 +34,10 @@ fn decide(decider: &Decider<'_>, action: Action, workspace: &str, namespace: &st
         _ => Resource::Any,
     };
     let workspace = matches!(resource, Resource::Named(_)).then(|| workspace.to_owned());
-    let endpoint = routes::all().find(|route| route.action == Some(action)).map(|route| route.endpoint);
+    let route =
+        routes::all().find(|route| route.action == Some(action) || (action == Action::PutDashboard && route.endpoint.changes_dashboard()));
+    let action = route.and_then(|route| route.action).unwrap_or(action);
+    let endpoint = route.map(|route| route.endpoint);
     let takes_namespace = action.resource_type() == ResourceType::RuleGroupsNamespace || matches!(endpoint, Some(Endpoint::Ruler(_)));
     let namespace = (takes_namespace && !namespace.is_empty()).then(|| namespace.to_owned());
     let (request_tags, removed_tags) = (BTreeMap::new(), Vec::new());

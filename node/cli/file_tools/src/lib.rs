@@ -7,7 +7,7 @@ mod import;
 mod test_rules;
 mod transfer;
 
-pub use exchange::block::is_ulid;
+pub use exchange::block::{Meta as BlockMeta, is_ulid};
 pub use prometheus_wal::Head;
 pub use transfer::{TrustArgs, credentials};
 

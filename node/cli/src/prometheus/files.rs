@@ -15,7 +15,7 @@ fn read(path: &Path) -> Result<Node, String> {
 }
 
 /// Returns a value below `storage.tsdb` in `prometheus.yml`. The node reports a file that cannot be read.
-fn tsdb_value(config_file: &Path, keys: &[&str]) -> Option<String> {
+pub(super) fn tsdb_value(config_file: &Path, keys: &[&str]) -> Option<String> {
     let root = read(config_file).ok()?;
     let value = ["storage", "tsdb"].iter().chain(keys).copied().try_fold(&root, Node::get)?;
     value.as_text().filter(|text| !text.is_empty()).map(str::to_owned)
@@ -23,10 +23,6 @@ fn tsdb_value(config_file: &Path, keys: &[&str]) -> Option<String> {
 
 pub(super) fn retention(config_file: &Path) -> Option<String> {
     tsdb_value(config_file, &["retention", "time"])
-}
-
-pub(super) fn has_size_limit(config_file: &Path) -> bool {
-    tsdb_value(config_file, &["retention", "size"]).is_some()
 }
 
 pub(super) fn out_of_order_window_ms(config_file: &Path) -> Result<Option<i64>, FlagError> {
@@ -59,13 +55,14 @@ pub(super) fn web_settings(path: &Path, ignored: &mut Vec<String>) -> Result<Vec
             ("client_auth_type", "NoClientCert") => {}
             ("client_auth_type", "VerifyClientCertIfGiven") => settings.push((&s::WEB_TLS_CLIENT_AUTH, "optional".to_owned())),
             ("client_auth_type", "RequireAndVerifyClientCert") => settings.push((&s::WEB_TLS_CLIENT_AUTH, "required".to_owned())),
-            ("basic_auth_users", _) => {
-                return Err(invalid(
-                    "basic_auth_users is not supported; remove it, and turn on access control with --root-access-key".to_owned(),
-                ));
-            }
+            // The HTTP server reads them for each request.
+            ("basic_auth_users", _) if root.get("basic_auth_users").is_some() => {}
             (key, _) => return Err(invalid(format!("line {}: {key} is not supported as written", entry.line))),
         }
+    }
+    let has = |wanted: &Setting| settings.iter().any(|(setting, _)| *setting == wanted);
+    if has(&s::WEB_TLS_CLIENT_CA_FILE) && !has(&s::WEB_TLS_CLIENT_AUTH) {
+        ignored.push("client_ca_file without client_auth_type".to_owned());
     }
     Ok(settings)
 }

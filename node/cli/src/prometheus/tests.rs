@@ -45,12 +45,34 @@ fn flags_keep_their_meaning_and_those_without_effect_are_named_once() {
             route_prefix: "/prom".to_owned(),
             changes,
             host_name,
-            alert_restore
+            alert_restore,
+            size_limit: None,
+            users_file: None,
+            may_quit: true,
+            default_rpc_address: Some(Address::new("127.0.0.1", 9481)),
         }
     );
     assert_eq!(warnings, ["these flags have no effect: --web.console.templates, --storage.tsdb.no-lockfile, --enable-feature=old-ui"]);
     assert_eq!(translated("--web.external-url=/prom/ --web.route-prefix=/").unwrap().replacement.route_prefix, "");
-    assert!(!settings("--storage.tsdb.retention.size=1GB").contains("retention"));
+}
+
+#[test]
+fn a_size_limit_is_read_as_by_prometheus_and_lifts_the_default_retention() {
+    let dir = tempfile::tempdir().unwrap();
+    let limit = |flag: &str, retention: &str| {
+        std::fs::write(dir.path().join("p.yml"), format!("storage: {{tsdb: {{retention: {{{retention}}}}}}}")).unwrap();
+        let line = format!("--config.file={0}/p.yml --data={0} --storage.tsdb.retention.size={flag}", dir.path().display());
+        translated(&line).map(|found| found.replacement.size_limit.map(|limit| limit.bytes)).map_err(|error| error.to_string())
+    };
+    assert_eq!(limit("1GB", ""), Ok(Some(1 << 30)));
+    assert_eq!(limit("0B", ""), Ok(None));
+    assert_eq!(limit("1GB", "size: 2MiB"), Ok(Some(2 << 20)));
+    assert_eq!(limit("1GB", "size: 2MiB, percentage: 50"), Ok(volume_bytes(dir.path()).map(|bytes| bytes / 2)));
+    assert!(limit("10", "").unwrap_err().contains("512MB") && limit("", "percentage: 101").unwrap_err().contains("0 to 100"));
+    std::fs::write(dir.path().join("identity.json"), "").unwrap();
+    assert_eq!(limit("10", ""), Ok(None));
+    let longest = model::time::format_duration(RETENTION_DAYS_MAX * DAY_MS);
+    assert!(settings("--storage.tsdb.retention.size=1GB").contains(&format!("retention={longest} ")));
 }
 
 #[test]
@@ -71,7 +93,7 @@ fn what_would_lose_samples_or_protection_is_refused() {
     let error = |line: &str| translated(line).unwrap_err().to_string();
     assert!(error("--agent").contains("agent mode") && error("--enable-feature=agent").contains("agent mode"));
     assert!(error("--storage.tsdb.path").contains("expected a value") && error("--web.enable-lifecycl").contains("--web.enable-lifecycl"));
-    assert!(error(&with_file("web.config.file", "basic_auth_users: {a: b}")).contains("--root-access-key"));
+    assert!(error(&with_file("web.config.file", "tls_server_config: {basic_auth_users: {a: b}}")).contains("basic_auth_users"));
     assert!(error(&with_file("web.config.file", "tls_server_config: {client_allowed_sans: [a]}")).contains("client_allowed_sans"));
     assert!(error(&with_file("web.config.file", "tls_server_config: {min_version: TLS13}")).contains("TLS 1.2"));
     let tls = settings(&with_file("web.config.file", "tls_server_config: {cert_file: c, key_file: /k, min_version: TLS12}"));

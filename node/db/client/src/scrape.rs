@@ -52,6 +52,23 @@ pub struct RecordedScrape {
     pub batch: Box<dyn ScrapeBatch>,
     /// Why the body was dropped.
     pub body_error: Option<String>,
+    /// The limit that the body has exceeded, if that is the reason.
+    pub exceeded: Option<ScrapeLimit>,
+}
+
+/// A limit of a job that fails a scrape.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScrapeLimit {
+    /// `target_limit`.
+    Targets,
+    /// `body_size_limit`.
+    BodySize,
+    /// `sample_limit`.
+    Samples,
+    /// `label_limit`, `label_name_length_limit` or `label_value_length_limit`.
+    Labels,
+    /// `native_histogram_bucket_limit`.
+    Buckets,
 }
 
 /// All samples of one slot of one target. It can wait in a queue, and can be written again.

@@ -66,7 +66,9 @@ struct Place {
 
 impl Place {
     fn of(config: &Config) -> Self {
-        let address = config.rpc.advertise_address.to_string();
+        // A free port that stands in for the default one is no move.
+        let default = config.replacement.as_ref().and_then(|replacement| replacement.default_rpc_address.as_ref());
+        let address = default.unwrap_or(&config.rpc.advertise_address).to_string();
         Self { address, node_name: config.node.name.clone(), cluster_name: config.cluster.name.clone() }
     }
 }

@@ -117,6 +117,19 @@ impl Recorder for Exposition {
     }
 }
 
+/// Returns the metrics that `collect` records, in the text format. They are not kept, so a series ends with what it describes.
+pub fn render_once(collect: impl FnOnce()) -> String {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    metrics::with_local_recorder(&recorder, collect);
+    recorder.handle().render()
+}
+
+/// Returns the `process_*` metrics.
+pub(crate) fn of_process() -> String {
+    // The counters of the library are integers, so the CPU time is recorded as a gauge.
+    render_once(|| metrics_process::Collector::default().collect()).replace("cpu_seconds_total gauge", "cpu_seconds_total counter")
+}
+
 /// Keeps the memory of the metrics bounded, also if nothing reads them. Runs until dropped.
 pub async fn run(node: Arc<ClusterHandle>) {
     loop {
@@ -132,6 +145,15 @@ pub async fn run(node: Arc<ClusterHandle>) {
 mod tests {
     use super::*;
     use metrics::{counter, describe_counter, gauge, with_local_recorder};
+
+    #[test]
+    fn cpu_time_is_a_counter_with_fractions_of_seconds() {
+        let seconds =
+            || of_process().lines().find_map(|line| line.strip_prefix("process_cpu_seconds_total ")?.parse::<f64>().ok()).unwrap();
+        let first = seconds();
+        assert!(std::iter::repeat_with(seconds).take_while(|later| *later < first + 2.0).any(|later| later.fract() > 0.0));
+        assert!(of_process().contains("# TYPE process_cpu_seconds_total counter\n"));
+    }
 
     #[test]
     fn the_series_of_a_deleted_workspace_are_removed_and_the_others_keep_their_values() {

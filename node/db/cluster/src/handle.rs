@@ -319,12 +319,12 @@ impl ClusterHandle {
     /// The process's metrics in the text format; none if another recorder takes them.
     #[must_use]
     pub fn metrics_text(&self) -> Option<String> {
-        metrics_process::Collector::default().collect();
         crate::metrics::set_halted_replicas(self.groups.halted().len());
         availability::publish_metrics(self);
         self.publish_traffic();
         let groups: Vec<_> = self.groups.list().iter().map(raft::Group::status).collect();
-        self.exposition.as_ref().map(|of_process| of_process.render() + &raft::metrics::exposition(&groups) + &agreement::exposition(self))
+        let recorded = self.exposition.as_ref()?.render();
+        Some(recorded + &crate::exposition::of_process() + &raft::metrics::exposition(&groups) + &agreement::exposition(self))
     }
 
     /// This store's id.

@@ -10,6 +10,12 @@ use std::path::{Path, PathBuf};
 const FILE: &str = "identity.json";
 const VERSION: u32 = 1;
 
+/// Whether a node has started in this data directory before.
+#[must_use]
+pub fn exists(data: &Path) -> bool {
+    data.join(FILE).exists()
+}
+
 /// The identity of one data directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

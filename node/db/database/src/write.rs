@@ -4,10 +4,10 @@ use crate::Database;
 use base::scope::Scope;
 use db_client::Workspace;
 use db_client::import_summary::Summary;
-use db_client::scrape::{CompiledJob, RecordedScrape, ReportSeries, SampleSelection, ScrapeBatch, ScrapeWriter, TargetWriter};
+use db_client::scrape::{CompiledJob, RecordedScrape, ReportSeries, SampleSelection, ScrapeBatch, ScrapeLimit, ScrapeWriter, TargetWriter};
 use db_client::write::{RuleSample, SampleWriter, Series, WriteFailure, WriteFailureKind};
 use futures::future::BoxFuture;
-use ingest::scrape::{Batch, JobRules, TargetSeries, write_batch};
+use ingest::scrape::{Batch, BodyError, JobRules, TargetSeries, write_batch};
 use ingest::write::{Source, WriteError};
 use ingest::{IngestHandle, import};
 use relabel::RulesError;
@@ -84,8 +84,9 @@ impl TargetWriter for WithIngest<TargetSeries> {
     fn record<'a>(&'a mut self, workspace: &'a Arc<Workspace>, attempt: Attempt, may_quote: bool) -> BoxFuture<'a, RecordedScrape> {
         Box::pin(async move {
             let (batch, error) = self.value.record(&self.ingest, workspace, attempt).await;
+            let exceeded = error.as_ref().and_then(exceeded_limit);
             let body_error = error.map(|error| if may_quote { error.to_string() } else { error.without_body() });
-            RecordedScrape { batch: self.boxed(batch), body_error }
+            RecordedScrape { batch: self.boxed(batch), body_error, exceeded }
         })
     }
 
@@ -95,6 +96,16 @@ impl TargetWriter for WithIngest<TargetSeries> {
 
     fn end(self: Box<Self>, slot_ms: i64) -> Box<dyn ScrapeBatch> {
         Box::new(WithIngest { ingest: self.ingest, value: self.value.end(slot_ms) })
+    }
+}
+
+fn exceeded_limit(error: &BodyError) -> Option<ScrapeLimit> {
+    match error {
+        BodyError::SampleLimit => Some(ScrapeLimit::Samples),
+        BodyError::LabelLimit { .. } => Some(ScrapeLimit::Labels),
+        BodyError::BucketLimit => Some(ScrapeLimit::Buckets),
+        BodyError::Line { error, .. } => exceeded_limit(error),
+        _ => None,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::import::ImportRoom;
 use crate::known::KnownSeries;
+use crate::refusals::RecentRefusals;
 use crate::route::{Merger, SeriesIds};
 use crate::split::Splitters;
 use crate::write::OwnSample;
@@ -26,6 +27,8 @@ pub struct IngestHandle {
     merger: Merger,
     splitters: Arc<Splitters>,
     scrape: Mutex<OwnMetrics>,
+    series_refusals: RecentRefusals,
+    rate_refusals: RecentRefusals,
 }
 
 impl IngestHandle {
@@ -42,6 +45,8 @@ impl IngestHandle {
             merger: Merger::default(),
             splitters: Arc::default(),
             scrape: Mutex::default(),
+            series_refusals: RecentRefusals::default(),
+            rate_refusals: RecentRefusals::default(),
             limits,
         }
     }
@@ -108,6 +113,18 @@ impl IngestHandle {
     /// Notes whether the write of the last scrape stored all its samples.
     pub(crate) fn set_scrape_stored(&self, is_stored: bool) {
         self.scrape.lock().is_stored = is_stored;
+    }
+
+    /// Where a limit of series, or of their memory, refuses new series.
+    #[must_use]
+    pub fn series_refusals(&self) -> &RecentRefusals {
+        &self.series_refusals
+    }
+
+    /// Where the limit of the ingestion rate refuses writes.
+    #[must_use]
+    pub fn rate_refusals(&self) -> &RecentRefusals {
+        &self.rate_refusals
     }
 
     /// Buffers of write requests.

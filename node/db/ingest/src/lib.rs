@@ -24,6 +24,7 @@ pub mod import;
 pub mod known;
 pub mod metrics;
 pub mod otlp;
+pub mod refusals;
 pub mod route;
 pub mod scrape;
 pub mod self_metrics;

@@ -1,12 +1,16 @@
 //! This crate's metrics: their names, their help texts, and typed functions that update them.
 
 use metrics::{counter, describe_counter, describe_gauge, gauge};
+use tsdb::verdict::{PartVerdict, Refusal};
 
 const INGEST_SAMPLES: &str = "flotilla_ingest_samples_total";
 const IMPORTED_SAMPLES: &str = "flotilla_imported_samples_total";
 const DROPPED_EXEMPLARS: &str = "flotilla_dropped_exemplars_total";
 const DEDUPLICATED_SAMPLES: &str = "flotilla_ha_deduplicated_samples_total";
 const DISCARDED_SAMPLES: &str = "flotilla_discarded_samples_total";
+const SCRAPED_DUPLICATES: &str = "prometheus_target_scrapes_sample_duplicate_timestamp_total";
+const SCRAPED_OUT_OF_ORDER: &str = "prometheus_target_scrapes_sample_out_of_order_total";
+const SCRAPED_OUT_OF_BOUNDS: &str = "prometheus_target_scrapes_sample_out_of_bounds_total";
 const KNOWN_LOOKUPS: &str = "flotilla_ingest_series_lookup_total";
 const KNOWN_SERIES: &str = "flotilla_ingest_known_series";
 const RESENT_PARTS: &str = "flotilla_resent_write_parts_total";
@@ -25,6 +29,9 @@ pub fn describe() {
         KNOWN_LOOKUPS,
         "Lookups in the node's series cache, by `way`: `predicted` from the previous series, found in the `table`, or `new`."
     );
+    describe_counter!(SCRAPED_DUPLICATES, "Scraped samples whose time already has another value, also when two nodes scrape one slot.");
+    describe_counter!(SCRAPED_OUT_OF_ORDER, "Scraped samples that are older than the windows allow.");
+    describe_counter!(SCRAPED_OUT_OF_BOUNDS, "Scraped samples that are too far in the future.");
     describe_gauge!(KNOWN_SERIES, "Series in the node's series cache.");
     describe_counter!(RESENT_PARTS, "Parts of write requests that were sent to their leader again, because it did not know a series ID.");
     describe_counter!(
@@ -47,6 +54,18 @@ pub fn count_imported(workspace: &str, samples: u64) {
 /// Counts samples that were refused.
 pub fn count_discarded(workspace: &str, reason: &'static str, samples: u64) {
     counter!(DISCARDED_SAMPLES, "workspace" => workspace.to_owned(), "reason" => reason).increment(samples);
+}
+
+/// Counts the samples of a scrape that a shard refused for their time.
+pub(crate) fn count_refused_scraped(workspace: &str, verdict: &PartVerdict) {
+    for (kind, samples) in Refusal::ALL.into_iter().zip(verdict.rejected).filter(|(_, samples)| *samples > 0) {
+        let name = match kind {
+            Refusal::Duplicate => SCRAPED_DUPLICATES,
+            Refusal::OutOfOrder | Refusal::TooOld => SCRAPED_OUT_OF_ORDER,
+            Refusal::TooFarInFuture => SCRAPED_OUT_OF_BOUNDS,
+        };
+        counter!(name, "workspace" => workspace.to_owned()).increment(samples.into());
+    }
 }
 
 /// Counts samples of senders that are not followed.

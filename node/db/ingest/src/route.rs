@@ -71,6 +71,11 @@ pub async fn write(node: &IngestHandle, workspace: &str, parts: &[ShardWrite], d
 pub(crate) async fn write_scrape(node: &IngestHandle, workspace: &str, parts: &[ShardWrite], deadline: Instant) -> Vec<PartOutcome> {
     let request_id: u128 = rand::rng().random();
     let mut outcomes = send(node, workspace, request_id, Kind::Scrape, parts, deadline).await;
+    for outcome in &outcomes {
+        if let PartOutcome::Final(verdict) = outcome {
+            metrics::count_refused_scraped(workspace, verdict);
+        }
+    }
     outcomes.iter_mut().for_each(PartOutcome::accept_duplicates);
     outcomes
 }

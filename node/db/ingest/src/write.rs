@@ -226,6 +226,7 @@ impl<'a> WriteContext<'a> {
         if let Err(retry_after) = leases::take(self.node.limits(), record, Metered::Samples, samples).await {
             self.node.limits().precedence().refused(&record.id);
             self.discard("rate_limited", samples);
+            self.node.rate_refusals().note(record);
             let limit = record.quotas.ingestion_rate.unwrap_or(0.0);
             return Err(WriteError::RateLimited { limit, samples, metadata, retry_after });
         }
@@ -288,6 +289,9 @@ impl<'a> WriteContext<'a> {
     fn finish(&self, mut split: SplitRequest, mut outcomes: Vec<PartOutcome>) -> WriteOutcome {
         if !self.scope.is_all() {
             outcomes.iter_mut().for_each(PartOutcome::hide_growth);
+        }
+        if outcomes.iter().any(|outcome| matches!(outcome, PartOutcome::Final(verdict) if verdict.excess.is_some())) {
+            self.node.series_refusals().note(&self.workspace.record);
         }
         if self.node.cluster().config().legacy.series_memory_503 && matches!(self.source, Source::RemoteWrite { .. } | Source::Otlp(_)) {
             outcomes.extend(result::lack_of_memory(&outcomes));

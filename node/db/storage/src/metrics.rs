@@ -15,6 +15,10 @@ const COLD_UPLOADED_BYTES: &str = "flotilla_cold_uploaded_bytes_total";
 const COLD_PROBLEMS: &str = "flotilla_cold_problems";
 const CHECKPOINT_SECONDS: &str = "flotilla_checkpoint_seconds";
 const REWRITE_SECONDS: &str = "flotilla_rewrite_seconds";
+const COMPACTIONS: &str = "prometheus_tsdb_compactions_total";
+const FAILED_COMPACTIONS: &str = "prometheus_tsdb_compactions_failed_total";
+const CHECKPOINTS: &str = "prometheus_tsdb_checkpoint_creations_total";
+const FAILED_CHECKPOINTS: &str = "prometheus_tsdb_checkpoint_creations_failed_total";
 const DAMAGED_READS: &str = "flotilla_damaged_reads_total";
 const REMOTE_READS: &str = "flotilla_remote_shard_reads_total";
 const HEDGED_READS: &str = "flotilla_hedged_reads_total";
@@ -54,6 +58,15 @@ pub fn describe() {
     describe_gauge!(COLD_PROBLEMS, "1 if this node has a problem with the cold tier, by kind: store, damage, stuck, paused or flags.");
     describe_histogram!(CHECKPOINT_SECONDS, "Time to write a shard's checkpoint.");
     describe_histogram!(REWRITE_SECONDS, "Time to compact parts of a day into one.");
+    for (name, help) in [
+        (COMPACTIONS, "Compactions of the parts of a day, including failed ones."),
+        (FAILED_COMPACTIONS, "Compactions that failed."),
+        (CHECKPOINTS, "Checkpoints of shards, including failed ones."),
+        (FAILED_CHECKPOINTS, "Checkpoints that failed."),
+    ] {
+        describe_counter!(name, help);
+        counter!(name).increment(0);
+    }
     describe_counter!(DAMAGED_READS, "Reads that found damaged data on this node and went to another replica.");
     describe_counter!(REMOTE_READS, "Reads sent to replicas on other nodes, by their `zone`: `same` as this node's, or `other`.");
     describe_counter!(
@@ -213,11 +226,23 @@ pub fn set_background_errors(errors: u64) {
 /// Notes how long a rewrite of parts took.
 pub fn observe_rewrite(took: Duration) {
     histogram!(REWRITE_SECONDS).record(took.as_secs_f64());
+    counter!(COMPACTIONS).increment(1);
+}
+
+pub(crate) fn count_failed_rewrite() {
+    counter!(COMPACTIONS).increment(1);
+    counter!(FAILED_COMPACTIONS).increment(1);
 }
 
 /// Notes how long a checkpoint took.
 pub fn observe_checkpoint(took: Duration) {
     histogram!(CHECKPOINT_SECONDS).record(took.as_secs_f64());
+    counter!(CHECKPOINTS).increment(1);
+}
+
+pub(crate) fn count_failed_checkpoint() {
+    counter!(CHECKPOINTS).increment(1);
+    counter!(FAILED_CHECKPOINTS).increment(1);
 }
 
 /// Counts a delete of a retention rule.

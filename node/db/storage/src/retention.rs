@@ -3,6 +3,7 @@
 //! The rules of cost plans are left to `cost::guard`, which checks their readers first.
 
 mod gaps;
+pub mod size;
 #[cfg(test)]
 mod tests;
 

@@ -50,7 +50,7 @@ pub use issuers::{ClientAuthMethod, IssuerConfig, KeySource, SsoConfig};
 pub use keys::{KeysConfig, KmsConfig, VaultConfig, VaultToken};
 pub use legacy::Legacy;
 pub use machine::Machine;
-pub use replacement::{AlertRestore, Changes, Replacement};
+pub use replacement::{AlertRestore, Changes, Replacement, SizeLimit};
 pub use resolve::Effective;
 pub use rules::RulesConfig;
 pub use scrape::{ScrapeConfig, ScrapeEnvironment};

@@ -27,6 +27,14 @@ pub trait Listen: Send + Sync + 'static {
     /// See `accept(2)`.
     fn accept(&self) -> impl Future<Output = io::Result<(Self::Stream, SocketAddr)>> + Send;
 
+    /// The port, which the system has chosen if the address had 0.
+    ///
+    /// # Errors
+    /// See `getsockname(2)`. Only a socket of the system knows it.
+    fn port(&self) -> io::Result<u16> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Lets connections end that make no progress, where there is a kernel to do it.
     ///
     /// # Errors
@@ -45,6 +53,10 @@ impl Listen for TcpListener {
         let _ = stream.set_nodelay(true);
         // A listener for both families reports an IPv4 peer as `::ffff:a.b.c.d`.
         Ok((stream, SocketAddr::new(peer.ip().to_canonical(), peer.port())))
+    }
+
+    fn port(&self) -> io::Result<u16> {
+        Ok(self.local_addr()?.port())
     }
 
     fn limit_stalls(&self) -> io::Result<()> {

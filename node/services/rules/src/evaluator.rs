@@ -20,6 +20,7 @@ mod commit;
 mod driver;
 mod executor;
 pub(crate) mod external;
+pub mod gauges;
 mod orphans;
 pub(crate) mod outage;
 mod queries;

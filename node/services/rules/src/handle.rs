@@ -13,8 +13,11 @@ use db_client::query::Querier;
 use db_client::usage::UsageNotes;
 use db_client::write::SampleWriter;
 use db_client::{LocalNode, Messenger, Metadata, Peers};
+use model::Timestamp;
 use notify::Notifier;
+use parking_lot::Mutex;
 use rule_definitions::RuleDefinitions;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -39,8 +42,20 @@ pub struct RulesHandle {
     pub(crate) notification_templates: FairShare,
     pub(crate) test_notifications: test_notification::Limiter,
     pub(crate) fallback_alerts: Reported,
-    /// Whether the rules that this node has taken over from a Prometheus wait for its recent samples.
-    pub(crate) are_rules_held: watch::Sender<bool>,
+    /// The URLs that label the counters of notifications.
+    pub(crate) counted_alertmanagers: Mutex<BTreeSet<String>>,
+    pub(crate) imported_history: watch::Sender<ImportedHistory>,
+}
+
+/// Which samples of a replaced Prometheus are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ImportedHistory {
+    /// Its recent samples are missing, so all its rules wait.
+    Nothing,
+    /// Those from this time on. Rules that read older ones are skipped.
+    Since(Timestamp),
+    /// All that will be.
+    Complete,
 }
 
 impl RulesHandle {
@@ -50,7 +65,7 @@ impl RulesHandle {
     where
         D: LocalNode + Metadata + Peers + Messenger + SampleWriter + Querier + UsageNotes + 'static,
     {
-        let are_rules_held = watch::Sender::new(db.config().replacement.is_some());
+        let history = if db.config().replacement.is_some() { ImportedHistory::Nothing } else { ImportedHistory::Complete };
         let db = || Arc::clone(db);
         Self {
             local: db(),
@@ -70,13 +85,14 @@ impl RulesHandle {
             notification_templates: FairShare::for_cores(),
             test_notifications: test_notification::Limiter::default(),
             fallback_alerts: Reported::default(),
-            are_rules_held,
+            counted_alertmanagers: Mutex::default(),
+            imported_history: watch::Sender::new(history),
         }
     }
 
-    /// Lets the rules of `prometheus.yml` run. Under `flotilla prometheus`, they wait for this call.
-    pub fn release_rules(&self) {
-        self.are_rules_held.send_replace(false);
+    /// Lets the rules of `prometheus.yml` run whose samples are stored. Under `flotilla prometheus`, they wait for this call.
+    pub fn set_imported_history(&self, history: ImportedHistory) {
+        self.imported_history.send_replace(history);
     }
 
     /// The connector for all addresses that workspaces choose.

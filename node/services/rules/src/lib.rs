@@ -22,4 +22,4 @@ pub mod health;
 mod log;
 pub mod metrics;
 
-pub use handle::RulesHandle;
+pub use handle::{ImportedHistory, RulesHandle};

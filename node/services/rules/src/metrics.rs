@@ -3,7 +3,7 @@
 //! Those that Prometheus has too have its names. They are labelled by workspace and not by group, so that users cannot add series.
 
 use crate::evaluator::status::RuleStats;
-use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
+use metrics::{Label, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use std::time::Duration;
 
 const EVALUATIONS: &str = "prometheus_rule_evaluations_total";
@@ -75,11 +75,25 @@ pub(crate) fn set_rules(workspace: &str, rules: usize) {
     gauge!(RULES, "workspace" => workspace.to_owned()).set(rules as f64);
 }
 
-/// Counts alerts for external Alertmanagers.
-pub(crate) fn count_notifications(workspace: &str, sent: u64, failed: u64, dropped: u64) {
-    for (name, amount) in [(NOTIFICATIONS_SENT, sent), (NOTIFICATIONS_ERRORS, failed), (NOTIFICATIONS_DROPPED, dropped)] {
-        count(name, workspace, amount);
-    }
+/// Counts the alerts of a request to an external Alertmanager, which is named if its counters are to be those of Prometheus.
+pub(crate) fn count_notifications(workspace: &str, alertmanager: Option<&str>, alerts: u64, has_failed: bool) {
+    let labels = notification_labels(workspace, alertmanager);
+    let failed = if has_failed { alerts } else { 0 };
+    counter!(NOTIFICATIONS_SENT, labels.clone()).increment(if alertmanager.is_some() { alerts } else { alerts - failed });
+    counter!(NOTIFICATIONS_ERRORS, labels).increment(failed);
+    count_dropped_notifications(workspace, failed);
+}
+
+pub(crate) fn notification_labels(workspace: &str, alertmanager: Option<&str>) -> Vec<Label> {
+    alertmanager
+        .map(|url| Label::new("alertmanager", url.to_owned()))
+        .into_iter()
+        .chain([Label::new("workspace", workspace.to_owned())])
+        .collect()
+}
+
+pub(crate) fn count_dropped_notifications(workspace: &str, alerts: u64) {
+    count(NOTIFICATIONS_DROPPED, workspace, alerts);
 }
 
 pub(crate) fn count_retry(workspace: &str) {

@@ -2,6 +2,7 @@
 
 pub(crate) mod file;
 pub(crate) mod kubernetes;
+pub mod pools;
 pub(crate) mod scrapes;
 
 /// Describes the metrics of this crate.

@@ -30,6 +30,10 @@ const FLUSH_MAX: Duration = Duration::from_secs(4);
 pub(crate) struct Leaders(Mutex<BTreeMap<String, Arc<Findings>>>);
 
 impl Leaders {
+    pub(crate) fn get(&self, workspace: &str) -> Option<Arc<Findings>> {
+        self.0.lock().get(workspace).cloned()
+    }
+
     pub(crate) fn set(&self, workspace: &str, findings: Findings) {
         self.0.lock().insert(workspace.to_owned(), Arc::new(findings));
     }

@@ -9,7 +9,7 @@ mod host;
 #[path = "../../../src/services.rs"]
 pub mod services;
 
-use base::config::{Config, FileArgs, Flags};
+use base::config::{Config, FileArgs, Flags, Replacement};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::{Args, FromArgMatches};
 use cluster::identity::{Identity, Membership};
@@ -46,6 +46,11 @@ pub struct TestNode {
 impl TestNode {
     /// Starts a node with the flags of `flotilla serve`. It follows a `prometheus.yml`, which is empty at first.
     pub async fn start(flags: &[&str]) -> Self {
+        Self::start_as(None, flags).await
+    }
+
+    /// Starts a node, which with a `replacement` has taken the place of a Prometheus. It imports nothing.
+    pub async fn start_as(replacement: Option<Replacement>, flags: &[&str]) -> Self {
         model::threads::run_inline();
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("prometheus.yml");
@@ -53,7 +58,8 @@ impl TestNode {
         let paths = [format!("--data={}", directory.path().display()), format!("--scrape.config-file={}", file.display())];
         let common = ["test", "--bootstrap", "--auth=false", "--storage.min-free=0", "--self-metrics.interval=0", &paths[0], &paths[1]];
         let matches = Flags::augment_args(clap::Command::new("test")).try_get_matches_from(common.iter().chain(flags)).unwrap();
-        let (config, _) = Config::load(&Flags::from_arg_matches(&matches).unwrap(), &FileArgs { path: None, check: false }).unwrap();
+        let (mut config, _) = Config::load(&Flags::from_arg_matches(&matches).unwrap(), &FileArgs { path: None, check: false }).unwrap();
+        config.replacement = replacement;
 
         let mut identity = Identity::open(&config.node.data).unwrap();
         let founders = BTreeMap::from([(config.rpc.advertise_address.to_string(), identity.incarnation.clone())]);

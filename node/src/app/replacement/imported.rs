@@ -1,6 +1,7 @@
 //! Remembers which parts of the data directory of Prometheus have been imported.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs, io};
 
@@ -17,7 +18,7 @@ pub(super) enum DirectoryPart {
 }
 
 /// How an import has ended that read all of its part.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ImportOutcome {
     Complete,
     /// Samples within the retention were damaged or refused.
@@ -95,6 +96,13 @@ impl Imported {
     /// Whether the part has something that has not been imported.
     pub(super) fn is_due(&self, part: DirectoryPart) -> bool {
         self.names(part).iter().any(|name| !self.lines.contains(name))
+    }
+
+    /// Returns the time range of the blocks that have not been imported, up to `now_ms`. The import reports the unreadable ones.
+    pub(super) fn range_of_due_blocks(&self, tsdb_path: &Path, now_ms: i64) -> Option<Range<i64>> {
+        let due = self.blocks.iter().filter(|name| !self.lines.contains(*name));
+        let metas = due.filter_map(|name| file_tools::BlockMeta::read(&tsdb_path.join(name)).ok());
+        metas.map(|meta| meta.min_time..meta.max_time.min(now_ms)).reduce(|a, b| a.start.min(b.start)..a.end.max(b.end))
     }
 
     /// A longer retention makes everything due again, because the shorter one may have refused samples.

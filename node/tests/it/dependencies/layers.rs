@@ -10,7 +10,7 @@ const API: Layers = &[
     &["http"],
     &["routes"],
     &["metrics"],
-    &["access", "admin", "alertmanager", "amp", "handle", "ApiHandle", "health", "openapi", "otlp", "prometheus", "ui"],
+    &["access", "admin", "alertmanager", "amp", "handle", "ApiHandle", "health", "openapi", "otlp", "prometheus", "replacement", "ui"],
     &["server"],
 ];
 

@@ -38,13 +38,18 @@ impl Node {
 
     /// Starts `flotilla prometheus` in `dir`, on `port` and the next port of 127.0.0.1, and waits until it is ready.
     pub(crate) fn prometheus(dir: &Path, port: u16, flags: &[&str]) -> Self {
-        Self::prometheus_with(&mut Command::new(FLOTILLA), dir, port, flags)
+        Self::prometheus_with(Command::new(FLOTILLA).env("AWS_EC2_METADATA_DISABLED", "true"), dir, port, flags)
     }
 
     /// The same through `command`.
     pub(crate) fn prometheus_with(command: &mut Command, dir: &Path, port: u16, flags: &[&str]) -> Self {
         let addresses = [format!("--web.listen-address=127.0.0.1:{port}"), format!("--rpc.listen-address=127.0.0.1:{}", port + 1)];
         let server = Server::spawn(command.current_dir(dir).arg("prometheus").args(addresses).args(flags));
+        Self::serving(server, port)
+    }
+
+    /// Waits until a process that has been started is ready.
+    pub(crate) fn serving(server: Server, port: u16) -> Self {
         let mut node = Self { server, port, url: format!("http://127.0.0.1:{port}") };
         eventually("the node is ready", || node.is_ready().then_some(()));
         node

@@ -82,7 +82,7 @@ export function Dashboards({ search = "" }: { search?: string }) {
       void client.invalidateQueries();
     },
   });
-  const mayChange = may("aps:PutIngestRules");
+  const mayChange = may("aps:PutDashboard");
   return (
     <Section
       title="Grafana dashboards"

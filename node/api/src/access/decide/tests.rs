@@ -176,6 +176,20 @@ proptest! {
     }
 
     #[test]
+    fn a_policy_that_does_not_name_the_action_of_dashboards_treats_them_as_ingest_rules(
+        statements in any_statements(),
+        session in prop::option::weighted(0.3, any_statements()),
+    ) {
+        prop_assume!(!json!([statements, session]).to_string().contains("PutDashboard"));
+        let world = World::new(&statements, session.as_deref());
+        for workspace in ["w", "system"] {
+            let routes = guarded().filter(|route| route.action == Some(Action::PutIngestRules));
+            let allowed: Vec<bool> = routes.map(|route| world.decide(route, workspace, "n").is_allowed()).collect();
+            prop_assert!(allowed.iter().all(|one| *one == allowed[0]));
+        }
+    }
+
+    #[test]
     fn all_paths_of_an_endpoint_decide_alike(statements in any_statements()) {
         let (world, mut seen) = (World::new(&statements, None), BTreeMap::new());
         for route in of_workspaces() {
@@ -311,6 +325,18 @@ fn a_deny_of_queries_or_writes_closes_the_routes_that_store_rules() {
             let allowed = [world.allows(route), world.decide(route, "other", "n").is_allowed()];
             assert_eq!(allowed, [false, true], "{deny}: {:?} {}", route.methods, route.path);
         }
+    }
+}
+
+#[test]
+fn the_action_of_dashboards_opens_and_closes_exactly_their_routes() {
+    let own = allow(&["aps:PutDashboard"]);
+    let editors =
+        [World::new(&[own.clone(), statement("Deny", &["aps:PutIngestRules"], "*")], None), World::new(&[allow(&["aps:*"])], Some(&[own]))];
+    let denied = World::new(&[allow(&["aps:*"]), statement("Deny", &["aps:PutDashboard"], "*")], None);
+    for route in of_workspaces() {
+        let is_change = route.path.ends_with("{dashboard}") && route.methods != MethodFilter::GET;
+        assert_eq!([editors[0].allows(route), editors[1].allows(route), !denied.allows(route)], [is_change; 3], "{}", route.path);
     }
 }
 

@@ -29,6 +29,8 @@ pub(crate) struct Assessment {
     /// `full`, `reduced` or `none`.
     pub(crate) redundancy: &'static str,
     pub(super) problems: Vec<Problem>,
+    /// A workspace at its limit is degraded, but the cluster works as configured.
+    limit_problems: Vec<Problem>,
     workspace_count: usize,
 }
 
@@ -56,6 +58,7 @@ pub(crate) fn assess(meta: &MetaState, seen: &Observations) -> Assessment {
         verdict: verdict(&problems, is_down),
         redundancy: redundancy(meta, seen),
         problems,
+        limit_problems: limit_problems(meta, seen).collect(),
         workspace_count: meta.workspaces.len(),
     }
 }
@@ -81,7 +84,7 @@ impl Assessment {
     /// Returns the verdict on one workspace and the problems that affect it, one of each kind and without details.
     pub(super) fn workspace_json(&self, id: &str) -> Value {
         let mut problems: Vec<Problem> = Vec::new();
-        for problem in self.problems.iter().filter(|problem| problem.workspaces.contains(id)) {
+        for problem in self.problems.iter().chain(&self.limit_problems).filter(|problem| problem.workspaces.contains(id)) {
             let mut own = problems.pop_if(|last| last.kind == problem.kind).unwrap_or_else(|| Problem {
                 is_partial: true,
                 ..Problem::new(problem.kind, problem.kind.description().to_owned()).preventing(&[], [id.to_owned()].into())
@@ -207,10 +210,26 @@ fn damage(meta: &MetaState, seen: &Observations) -> Option<Problem> {
     Some(Problem { is_partial: true, ..problem.preventing(cannot, workspaces) })
 }
 
-fn workspace_problems(meta: &MetaState, seen: &Observations) -> impl Iterator<Item = Problem> {
-    let reported = |list: fn(&Health) -> &Vec<String>| {
-        seen.reports.values().flat_map(list).filter(|id| meta.workspaces.contains_key(*id)).cloned().collect::<BTreeSet<String>>()
+fn reported_workspaces(meta: &MetaState, seen: &Observations, list: fn(&Health) -> &Vec<String>) -> BTreeSet<String> {
+    seen.reports.values().flat_map(list).filter(|id| meta.workspaces.contains_key(*id)).cloned().collect()
+}
+
+fn limit_problems(meta: &MetaState, seen: &Observations) -> impl Iterator<Item = Problem> {
+    let problem = |kind: Kind, activity, list: fn(&Health) -> &Vec<String>| {
+        Problem::new(kind, kind.description().to_owned()).preventing(&[activity], reported_workspaces(meta, seen, list))
     };
+    let series = problem(Kind::SeriesLimited, Activity::AddSeries, |health| &health.series_limited);
+    let rate = problem(Kind::RateLimited, Activity::WriteAllSamples, |health| &health.rate_limited);
+    [series, rate].into_iter().filter(|problem| !problem.workspaces.is_empty())
+}
+
+/// Names the workspaces at their limits, for the notes of the cluster's status.
+pub(super) fn limit_notes(meta: &MetaState, seen: &Observations) -> impl Iterator<Item = String> {
+    limit_problems(meta, seen).map(|problem| format!("{} This affects {}.", problem.summary, named("workspace", &problem.workspaces)))
+}
+
+fn workspace_problems(meta: &MetaState, seen: &Observations) -> impl Iterator<Item = Problem> {
+    let reported = |list: fn(&Health) -> &Vec<String>| reported_workspaces(meta, seen, list);
     let is_from_restore = |gap: Gap| !gap.cause.is_recovery();
     let found = [
         (Kind::ColdDaysUnreadable, Query, reported(|health| &health.unreadable_cold_days)),

@@ -39,8 +39,6 @@ pub(crate) struct Monitor {
     idle_drains: Mutex<BTreeMap<u64, Duration>>,
     assessment: Mutex<Option<(Duration, Arc<Assessment>)>>,
     tls: OnceLock<Tls>,
-    /// Why the history of a replaced Prometheus is not complete.
-    pub(super) import_warning: Mutex<Option<String>>,
 }
 
 impl Monitor {
@@ -60,11 +58,6 @@ impl Monitor {
 pub fn report_certificates(node: &ApiHandle, tls: Tls) {
     node.monitor().tls.get_or_init(|| tls);
     node.cluster().conditions().set_findings(certificate_findings(node));
-}
-
-/// Sets or clears this node's warning about the import of Prometheus's blocks.
-pub fn report_import(node: &ApiHandle, warning: Option<String>) {
-    *node.monitor().import_warning.lock() = warning;
 }
 
 fn certificate_findings(node: &ApiHandle) -> Health {
@@ -129,6 +122,8 @@ fn findings(node: &ApiHandle, meta: &MetaState) -> Health {
         unreadable_cold_days: impact::unreadable_workspaces(node.storage()).into_iter().take(REPORTED_MAX).collect(),
         forwarding_behind: troubled.behind.into_iter().take(REPORTED_MAX).collect(),
         forwarding_losses: troubled.losses.into_iter().take(REPORTED_MAX).collect(),
+        series_limited: node.ingest().series_refusals().workspaces(meta).into_iter().take(REPORTED_MAX).collect(),
+        rate_limited: node.ingest().rate_refusals().workspaces(meta).into_iter().take(REPORTED_MAX).collect(),
         lacks_cold_backups: impact::lacks_backups(node.storage()),
         ..certificate_findings(node)
     }

@@ -1,6 +1,6 @@
 //! The inputs of the verdict.
 
-use super::{agreement, key_files, layout};
+use super::{agreement, assess, key_files, layout};
 use crate::ApiHandle;
 use crate::admin::cluster_api::is_lost_disk;
 use base::config::Agreement;
@@ -43,7 +43,7 @@ fn warnings(node: &ApiHandle, meta: &MetaState) -> Vec<String> {
     [
         storage::conditions::warnings(node.storage(), meta, &|store| is_lost_disk(node, meta, store)),
         clock,
-        Vec::from_iter(node.monitor().import_warning.lock().clone()),
+        node.replacement().warnings(),
         recovery,
         crate::access::grants::warnings(node, meta),
         backup::health::warnings(node.cluster(), meta),
@@ -58,6 +58,8 @@ pub(crate) fn notes(node: &ApiHandle, meta: &MetaState, seen: &Observations) -> 
     notes.extend(rules::emergency::missing_webhook_note(node.cluster().config(), meta));
     notes.extend(layout::notes(meta));
     notes.extend(key_files::notes(meta));
+    notes.extend(node.replacement().report().size_note.clone());
+    notes.extend(assess::limit_notes(meta, seen));
     let advised = seen.differences.iter().filter(|difference| difference.setting.agreement == Agreement::Should);
     notes.extend(advised.map(|difference| agreement::describe(meta, difference)));
     notes

@@ -43,6 +43,8 @@ pub(super) enum Activity {
     Notify,
     Scrape,
     Forward,
+    AddSeries,
+    WriteAllSamples,
 }
 
 impl Activity {
@@ -55,6 +57,8 @@ impl Activity {
             Self::Notify => "notify",
             Self::Scrape => "scrape",
             Self::Forward => "forward",
+            Self::AddSeries => "add_series",
+            Self::WriteAllSamples => "write_all_samples",
         }
     }
 }
@@ -110,6 +114,8 @@ kinds! {
     NotificationsFailing = "notifications_failing", "flotillanotificationfailures", "Notifications are not being delivered.";
     ForwardingBehind = "forwarding_behind", "flotillaforwardingbehind", "A remote write destination is behind.";
     ForwardingLosses = "forwarding_losses", "flotillaforwardinglosses", "A remote write destination has refused or missed samples.";
+    SeriesLimited = "series_limited", "flotillasamplesdiscarded", "A limit refuses new series, so their samples and alerts are missing.";
+    RateLimited = "rate_limited", "flotillasamplesdiscarded", "The limit of the ingestion rate refuses writes.";
     NodeUnreachable = "node_unreachable", "flotillanodedown", "A node is unreachable.";
     NodeImpaired = "node_impaired", "flotillanodeimpaired", "A node makes little or no progress.";
     WrongKey = "wrong_key", "a-node-has-the-wrong-key", "A node does not have the cluster's key.";

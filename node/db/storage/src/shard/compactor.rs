@@ -143,6 +143,7 @@ async fn rewrite(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> Result<(
         Ok(Err(StoreError::Cancelled)) => return Err(Pause(PAUSE_FOR_IMPORTS)),
         Ok(Err(error)) => {
             tracing::error!(shard = %local.id, %error, "cannot rewrite parts");
+            metrics::count_failed_rewrite();
             return Err(Pause(PAUSE_AFTER_ERROR));
         }
         Err(error) => {

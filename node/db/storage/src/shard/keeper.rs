@@ -172,7 +172,10 @@ pub fn checkpoint(local: &Arc<LocalShard>) -> BoxFuture<'_, ()> {
                 }
             }
             Ok(Ok(None)) => {}
-            Ok(Err(e)) => tracing::error!(shard = %local.id, error = %e, "cannot write checkpoint"),
+            Ok(Err(e)) => {
+                tracing::error!(shard = %local.id, error = %e, "cannot write checkpoint");
+                metrics::count_failed_checkpoint();
+            }
             Err(e) => tracing::error!(shard = %local.id, error = %e, "checkpoint aborted"),
         }
     })

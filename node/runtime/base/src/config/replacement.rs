@@ -1,5 +1,6 @@
 //! What `flotilla prometheus` asks of a node beyond its settings.
 
+use super::Address;
 use std::path::PathBuf;
 
 /// The flags of Prometheus that no setting stands for.
@@ -19,6 +20,28 @@ pub struct Replacement {
     pub host_name: String,
     /// How the alerts of Prometheus are continued.
     pub alert_restore: AlertRestore,
+    /// `--storage.tsdb.retention.size`, or its equivalent in `prometheus.yml`.
+    pub size_limit: Option<SizeLimit>,
+    /// `--web.config.file`, if its `basic_auth_users` decide on access.
+    pub users_file: Option<PathBuf>,
+    /// `--web.enable-lifecycle`, which `/-/quit` needs whatever else clients may change.
+    pub may_quit: bool,
+    /// The default RPC address, if the node has no other and joins no cluster. It takes a free port while this one is in use.
+    pub default_rpc_address: Option<Address>,
+}
+
+/// The limit of the size of the stored samples.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SizeLimit {
+    /// Above this, the oldest days are deleted.
+    pub bytes: u64,
+    /// `--confirm-retention-size`.
+    pub is_confirmed: bool,
+}
+
+impl SizeLimit {
+    /// The file that marks a data directory to which the limit applies. Version 0.3.0 ignored the limit, and did not write the file.
+    pub const MARK: &str = "size-retention";
 }
 
 /// How alerts are restored from `ALERTS_FOR_STATE`.

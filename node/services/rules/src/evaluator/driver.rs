@@ -58,8 +58,8 @@ pub(super) struct Driver {
     /// The definition whose keys the stored alerts have.
     aligned: Option<Arc<Group>>,
     overruns: u32,
-    /// How many slots this driver has committed.
-    committed_slots: u64,
+    /// How many slots this driver has committed in which no rule waited for an import.
+    complete_slots: u64,
     /// When the evaluation of the current slot was first attempted.
     attempted_ms: Option<Timestamp>,
     sent: Sent,
@@ -84,7 +84,7 @@ impl Driver {
             committed_version: None,
             aligned: None,
             overruns: 0,
-            committed_slots: 0,
+            complete_slots: 0,
             attempted_ms: None,
             sent,
             held: Sent::default(),
@@ -147,19 +147,21 @@ impl Driver {
         let node = Arc::clone(&self.node);
         let leader = Arc::clone(&self.leader);
         let gate = Gate { node: &node, leader: &leader, outages: &outages, id: &self.id, revision, assignment, slot, missed };
-        let plan = match Box::pin(gate.check()).await? {
+        let mut plan = match Box::pin(gate.check()).await? {
             Ok(plan) => plan,
             Err(wait) => {
                 self.hold(wait, slot, now_ms).await;
                 return Ok(());
             }
         };
+        let unimported = Box::pin(gate.rules_reading_before(self.imported_since_ms())).await?;
+        plan.skipped.extend(&unimported);
         self.attempted_ms.get_or_insert(leader.now()?);
         // Shards do not check the term of a write. This check limits a deposed leader to the slot that it has begun.
         self.leader.confirm().await?;
         let began = Instant::now();
         let is_repeat = self.may_have_written;
-        let store = match plan.gaps.is_empty() || self.is_upgraded() {
+        let store = match (plan.gaps.is_empty() && plan.skipped.is_empty()) || self.is_upgraded() {
             true => self.placement.choose(&*node.local, &*node.metadata, &*node.peers),
             false => node.local.store_id(),
         };
@@ -182,7 +184,7 @@ impl Driver {
             leader.evaluator().recovery.note_replay();
         }
         self.commit(revision, sequence, slot, edits).await?;
-        self.committed_slots += 1;
+        self.complete_slots += u64::from(unimported.is_empty());
         self.note_delay(took).await;
         if self.committed_version != Some(assignment.version) {
             // An evaluation of the previous version may have added alerts after the edit.

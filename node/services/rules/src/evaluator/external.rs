@@ -20,13 +20,13 @@ use rule_definitions::destination::{Alertmanager, Key, Route};
 use rule_definitions::settings::{self, Settings};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// The alerts that may wait for one Alertmanager, and their size. Beyond that the oldest are dropped.
-const QUEUE_ALERTS_MAX: usize = 10_000;
+pub(super) const QUEUE_ALERTS_MAX: usize = 10_000;
 const QUEUE_BYTES_MAX: usize = 32 << 20;
 const BATCH_ALERTS_MAX: usize = 256;
 /// How long a failed request counts if no other follows.
@@ -43,6 +43,11 @@ pub(super) struct Queues {
 }
 
 impl Queues {
+    /// The number of alerts in the longest queue.
+    pub(super) fn longest(&self) -> usize {
+        self.waiting.lock().values().map(|queue| queue.alerts.len()).max().unwrap_or(0)
+    }
+
     /// Whether an Alertmanager has failed recently. Forgets older failures.
     pub(super) fn is_failing(&self) -> bool {
         let mut failed_at = self.failed_at.lock();
@@ -109,8 +114,9 @@ impl Sent {
         let Ok((encoded, sent)) = node.local.compute(work).await else { return };
         *self = sent;
         for (key, queue, dropped) in encoded.into_iter().filter(|(_, queue, _)| !queue.alerts.is_empty()) {
+            count_request(node, leader.workspace(), &key, 0, false);
             let dropped = dropped + push(node, leader, key, queue);
-            metrics::count_notifications(leader.workspace(), 0, 0, dropped as u64);
+            metrics::count_dropped_notifications(leader.workspace(), dropped as u64);
         }
     }
 
@@ -187,11 +193,11 @@ async fn drain(node: Arc<RulesHandle>, leader: Arc<Leader>, key: Key) {
         // The settings may have changed since the alerts were queued.
         let Some(workspace) = node.metadata.view().workspace(id) else { continue };
         let Some(target) = find(&node, &workspace.record, &key).await else {
-            metrics::count_notifications(id, 0, 0, alerts);
+            metrics::count_dropped_notifications(id, alerts);
             continue;
         };
         let Err(error) = post(&node, &leader, &target, &format!("[{}]", batch.join(","))).await else {
-            metrics::count_notifications(id, alerts, 0, 0);
+            count_request(&node, id, &key, alerts, false);
             leader.evaluator().external.failed_at.lock().remove(&key);
             continue;
         };
@@ -199,9 +205,23 @@ async fn drain(node: Arc<RulesHandle>, leader: Arc<Leader>, key: Key) {
         if let Some(log) = Log::of(&node, id) {
             log.ruler(Level::Error, format_args!("Error sending alerts, count={alerts}, err={error}"), &[("alertmanager", url.as_str())]);
         }
-        metrics::count_notifications(id, 0, alerts, alerts);
+        count_request(&node, id, &key, alerts, true);
         leader.evaluator().external.failed_at.lock().insert(key.clone(), Instant::now());
     }
+}
+
+/// Under `flotilla prometheus`, each Alertmanager of `prometheus.yml` has its own counters, as the alerts of the Prometheus mixin expect.
+/// Those of an Alertmanager that has gone are removed.
+fn count_request(node: &RulesHandle, workspace: &str, key: &Key, alerts: u64, has_failed: bool) {
+    let discovered = node.definitions.watch_operator_alertmanagers(workspace).filter(|_| node.local.config().replacement.is_some());
+    let Some(discovered) = discovered else { return metrics::count_notifications(workspace, None, alerts, has_failed) };
+    let mut counted = node.counted_alertmanagers.lock();
+    let current: BTreeSet<String> = discovered.borrow().iter().map(|target| target.key().0).collect();
+    for gone in counted.difference(&current) {
+        node.local.exposition().iter().for_each(|exposition| exposition.remove(&metrics::notification_labels(workspace, Some(gone))));
+    }
+    metrics::count_notifications(workspace, current.get(&key.0).map(String::as_str), alerts, has_failed);
+    *counted = current;
 }
 
 async fn find(node: &RulesHandle, workspace: &WorkspaceRecord, key: &Key) -> Option<Arc<Alertmanager>> {

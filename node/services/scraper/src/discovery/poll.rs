@@ -73,6 +73,7 @@ impl<M: Mechanism> Poller<M> {
         tokio::time::sleep_until(self.next).await;
         let begun = Instant::now();
         let Round { parts, error } = self.mechanism.refresh().await;
+        crate::metrics::scrapes::count_refresh(error.is_some());
         let is_read = |part: &Groups| part.iter().all(|group| unread_origin(group).is_none());
         let is_usable = |parts: &Vec<Groups>| self.list.is_some() || parts.is_empty() || parts.iter().any(is_read);
         let list = parts.filter(is_usable).map(|parts| parts.concat());

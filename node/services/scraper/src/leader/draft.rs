@@ -77,6 +77,7 @@ impl MechanismDraft {
         let Some(groups) = &self.groups else { return if self.is_waiting() { Progress::Waiting } else { Progress::Failed } };
         let (entries, _) = self.relabeled.get_or_init(|| {
             let mut targets = scrape_config::target::targets(job, groups.iter().map(|group| &**group));
+            crate::metrics::scrapes::count_invalid_targets(workspace, targets.errors.len());
             let active = std::mem::take(&mut targets.active).into_iter();
             (active.map(|target| Shared::from(Entry::new(workspace, self.key, target))).collect(), targets)
         });
@@ -131,7 +132,22 @@ impl Draft {
     }
 }
 
+/// The numbers of a pool's targets.
+pub(crate) struct PoolSize<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) active: u64,
+    pub(crate) dropped: u64,
+}
+
 impl Findings {
+    /// Omits the pools that wait for their first discovery.
+    pub(crate) fn sizes(&self) -> impl Iterator<Item = PoolSize<'_>> {
+        self.pools.iter().filter_map(|draft| {
+            let active = draft.built.get()?.entries().count() as u64;
+            Some(PoolSize { name: &draft.pool.name, active, dropped: draft.relabeled().map(|targets| targets.dropped_count).sum() })
+        })
+    }
+
     pub(crate) fn report(&self, filter: &Filter) -> Report {
         let pools: Vec<&PoolDraft> = self.pools.iter().filter(|draft| filter.has_pool(&draft.pool.name)).collect();
         let share = if filter.dropped { (DROPPED_MAX / pools.len().max(1)).max(1) } else { 0 };

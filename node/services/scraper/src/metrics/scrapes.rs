@@ -1,5 +1,6 @@
 //! The metrics of scrapes. They are labelled by workspace and not by pool, so that users cannot add series.
 
+use db_client::scrape::ScrapeLimit;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 
 const TARGETS: &str = "flotilla_scrape_targets";
@@ -11,6 +12,13 @@ const QUEUE_BYTES: &str = "flotilla_scrape_queue_bytes";
 const SPOOL_BYTES: &str = "flotilla_scrape_spool_bytes";
 const DISCOVERY_FAILURES: &str = "flotilla_scrape_discovery_failures_total";
 const FAULTY_POOLS: &str = "flotilla_scrape_faulty_pools";
+const REFRESH_FAILURES: &str = "prometheus_sd_refresh_failures_total";
+const INVALID_TARGETS: &str = "prometheus_target_sync_failed_total";
+const OVER_TARGETS: &str = "prometheus_target_scrape_pool_exceeded_target_limit_total";
+const OVER_LABELS: &str = "prometheus_target_scrape_pool_exceeded_label_limits_total";
+const OVER_BODY_SIZE: &str = "prometheus_target_scrapes_exceeded_body_size_limit_total";
+const OVER_SAMPLES: &str = "prometheus_target_scrapes_exceeded_sample_limit_total";
+const OVER_BUCKETS: &str = "prometheus_target_scrapes_exceeded_native_histogram_bucket_limit_total";
 
 pub(super) fn describe() {
     describe_gauge!(
@@ -26,6 +34,13 @@ pub(super) fn describe() {
     describe_gauge!(QUEUE_BYTES, "Memory of the scraped samples that wait to be written, by workspace.");
     describe_gauge!(SPOOL_BYTES, "Size of the scrapes that wait on disk for the end of an outage, by workspace.");
     describe_counter!(DISCOVERY_FAILURES, "Failures of service discovery, on the node that leads the workspace.");
+    describe_counter!(REFRESH_FAILURES, "Failed refreshes of discovery other than Kubernetes, without labels.");
+    describe_counter!(INVALID_TARGETS, "Errors about invalid targets, counted at each change of their pool.");
+    describe_counter!(OVER_TARGETS, "Scrapes that failed because of `target_limit`.");
+    describe_counter!(OVER_LABELS, "Scrapes that failed because of a limit of labels.");
+    describe_counter!(OVER_BODY_SIZE, "Scrapes that failed because of the size of their body.");
+    describe_counter!(OVER_SAMPLES, "Scrapes that failed because of `sample_limit`.");
+    describe_counter!(OVER_BUCKETS, "Scrapes that failed because of `native_histogram_bucket_limit`.");
 }
 
 fn count(name: &'static str, workspace: &str, amount: u64) {
@@ -35,7 +50,8 @@ fn count(name: &'static str, workspace: &str, amount: u64) {
 /// Also creates the counters, so that `increase` sees their first step.
 pub(crate) fn set_targets(workspace: &str, targets: usize) {
     gauge!(TARGETS, "workspace" => workspace.to_owned()).set(targets as f64);
-    [SCRAPES, FAILURES, MISSED, DROPPED, DISCOVERY_FAILURES].into_iter().for_each(|name| count(name, workspace, 0));
+    let of_prometheus = [INVALID_TARGETS, OVER_TARGETS, OVER_LABELS, OVER_BODY_SIZE, OVER_SAMPLES, OVER_BUCKETS];
+    [SCRAPES, FAILURES, MISSED, DROPPED, DISCOVERY_FAILURES].into_iter().chain(of_prometheus).for_each(|name| count(name, workspace, 0));
 }
 
 pub(crate) fn set_faulty_pools(workspace: &str, count: usize) {
@@ -69,4 +85,23 @@ pub(crate) fn set_spool_bytes(workspace: &str, bytes: u64) {
 
 pub(crate) fn count_discovery_failure(workspace: &str) {
     count(DISCOVERY_FAILURES, workspace, 1);
+}
+
+pub(crate) fn count_refresh(has_failed: bool) {
+    counter!(REFRESH_FAILURES).increment(has_failed.into());
+}
+
+pub(crate) fn count_invalid_targets(workspace: &str, errors: usize) {
+    count(INVALID_TARGETS, workspace, errors as u64);
+}
+
+pub(crate) fn count_exceeded(workspace: &str, limit: ScrapeLimit) {
+    let name = match limit {
+        ScrapeLimit::Targets => OVER_TARGETS,
+        ScrapeLimit::BodySize => OVER_BODY_SIZE,
+        ScrapeLimit::Samples => OVER_SAMPLES,
+        ScrapeLimit::Labels => OVER_LABELS,
+        ScrapeLimit::Buckets => OVER_BUCKETS,
+    };
+    count(name, workspace, 1);
 }

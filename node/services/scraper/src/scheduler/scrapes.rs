@@ -9,7 +9,7 @@ use crate::{ScraperHandle, metrics};
 use base::task::{blocking, isolated};
 use db_client::Workspace;
 use db_client::reach::{CHECK_AFTER, unless_other_route};
-use db_client::scrape::{CompiledJob, RecordedScrape, ScrapeBatch, TargetWriter};
+use db_client::scrape::{CompiledJob, RecordedScrape, ScrapeBatch, ScrapeLimit, TargetWriter};
 use fetch::FetchError;
 use futures::future::join_all;
 use model::planted::{self, Bug};
@@ -240,10 +240,14 @@ impl Scraped {
         let fetch_error = result.as_ref().err().cloned();
         let attempt = Attempt { slot_ms, duration, timeout: timeout(member), body: result.ok(), is_too_large };
         let may_quote = member.spec.access == Access::Operator;
-        let RecordedScrape { batch, body_error } = tracked.series.record(workspace, attempt, may_quote).await;
+        let RecordedScrape { batch, body_error, exceeded } = tracked.series.record(workspace, attempt, may_quote).await;
         let last = LastScrape { time_ms, duration_seconds: duration.as_secs_f64(), error: fetch_error.or(body_error), write_error: None };
         let is_up = last.error.is_none();
         metrics::scrapes::count_scrape(&self.workspace, is_up);
+        let of_request = member.limit_error.as_ref().map(|_| ScrapeLimit::Targets).or(is_too_large.then_some(ScrapeLimit::BodySize));
+        if let Some(limit) = of_request.or(exceeded) {
+            metrics::scrapes::count_exceeded(&self.workspace, limit);
+        }
         self.last.lock().insert(member.id, (last, tracked.series.metadata()));
         (batch, is_up)
     }

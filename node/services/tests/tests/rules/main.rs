@@ -5,6 +5,7 @@
 mod edits;
 mod evaluation;
 mod pauses;
+mod takeover;
 
 use alerting::alertmanager::definition::wrap;
 use alerting::alertmanager::view::AlertView;

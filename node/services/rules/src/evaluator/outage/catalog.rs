@@ -1,6 +1,6 @@
 //! Which rules of a workspace read the results of which others.
 
-use super::inputs::{RuleInput, inputs_of};
+use super::inputs::{NeededSamples, RuleInput, inputs_of};
 use crate::evaluator::scheduler::Assignment;
 use crate::evaluator::slots::Schedule;
 use crate::evaluator::state::GroupId;
@@ -62,6 +62,13 @@ impl RuleCatalog {
         Self { revision, rules, writers }
     }
 
+    /// Lets rules read windows with a gap in the middle, as Prometheus does after a restart.
+    pub(super) fn tolerate_inner_gaps(&mut self) {
+        for input in self.rules.iter_mut().flat_map(|rule| &mut rule.inputs).filter(|input| input.window.needed == NeededSamples::All) {
+            input.window.needed = NeededSamples::Newest;
+        }
+    }
+
     /// Returns the numbers of the rules of a group.
     pub(super) fn rules_of(&self, group: &GroupId) -> std::ops::Range<usize> {
         self.rules.partition_point(|rule| rule.group < *group)..self.rules.partition_point(|rule| rule.group <= *group)
@@ -74,11 +81,21 @@ impl RuleCatalog {
 
     /// Whether `reader` is `writer`, or reads its results directly or through other rules.
     pub(super) fn depends_on(&self, reader: usize, writer: usize) -> bool {
+        self.sources_of(reader).contains(&writer)
+    }
+
+    /// Whether a rule, or one that it depends on, reads samples that are older than `age_ms`.
+    pub(super) fn reads_older_than(&self, reader: usize, age_ms: i64) -> bool {
+        let mut inputs = self.sources_of(reader).into_iter().flat_map(|number| &self.rules[number].inputs);
+        inputs.any(|input| input.window.start_ms.saturating_add(age_ms) < 0)
+    }
+
+    fn sources_of(&self, reader: usize) -> BTreeSet<usize> {
         let mut reached = BTreeSet::from([reader]);
         let mut pending = vec![reader];
         while let Some(number) = pending.pop() {
             pending.extend(self.rules[number].producers.iter().flatten().filter(|producer| reached.insert(**producer)));
         }
-        reached.contains(&writer)
+        reached
     }
 }

@@ -123,6 +123,15 @@ impl Gate<'_> {
         Ok(Ok(findings.plan))
     }
 
+    /// Returns the indexes of the rules whose results depend on samples from before a time, if one is given.
+    pub(crate) async fn rules_reading_before(&self, time_ms: Option<Timestamp>) -> Result<Vec<usize>, CallError> {
+        let Some(time_ms) = time_ms else { return Ok(Vec::new()) };
+        let catalog = self.catalog().await?;
+        let age_ms = self.slot.sample_ms().saturating_sub(time_ms);
+        let rules = catalog.rules_of(self.id).enumerate();
+        Ok(rules.filter(|(_, number)| catalog.reads_older_than(*number, age_ms)).map(|(index, _)| index).collect())
+    }
+
     fn recovery(&self) -> &Recovery {
         &self.leader.evaluator().recovery
     }
@@ -145,7 +154,12 @@ impl Gate<'_> {
         let workspace = self.leader.workspace().to_owned();
         let lookback_ms = millis(self.node.local.config().query.lookback_delta);
         let catalog = self.node.local.compute(move || RuleCatalog::new(&workspace, revision, &groups, lookback_ms)).await;
-        Ok(Arc::clone(cached.insert(Arc::new(catalog.map_err(CallError::unavailable)?))))
+        let mut catalog = catalog.map_err(CallError::unavailable)?;
+        // Each restart of a single server leaves a gap, which must not delay its pages for a whole window.
+        if self.node.local.config().replacement.is_some() {
+            catalog.tolerate_inner_gaps();
+        }
+        Ok(Arc::clone(cached.insert(Arc::new(catalog))))
     }
 
     fn gaps_of(&self, group: &GroupId, rule: u64) -> Vec<SampleGap> {

@@ -1,0 +1,170 @@
+//! Applies the retention and the out-of-order window of a Prometheus, and imports its data directory without changing it.
+//!
+//! The head, which is in the write-ahead log, comes first, and all rules wait for it. The blocks follow in stages, the newest first.
+//! A rule is skipped until the samples that it reads are stored.
+
+use super::imported::{DirectoryPart, ImportOutcome, Imported};
+use super::tool;
+use api::ApiHandle;
+use api::server::router::Shared;
+use base::config::Replacement;
+use cluster::meta_client::{MetaError, propose};
+use meta::retention::DAY_MS;
+use meta::service::ServiceCommand;
+use meta::{MetaCommand, MetaResponse};
+use model::Timestamp;
+use model::time::format_time;
+use rules::ImportedHistory;
+use std::ffi::OsString;
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
+use std::time::Duration;
+
+/// The stages before the last one reach back at least this many days from the end of the blocks.
+const STAGE_DAYS: [i64; 2] = [1, 7];
+/// The exit status of an import that has skipped damaged or refused samples.
+const EXIT_INCOMPLETE: i32 = 3;
+const IMPORTING: &str = "the samples of Prometheus are being imported, so queries may lack history, and the rules that need it are skipped";
+const PAUSE: Duration = Duration::from_millis(250);
+
+#[derive(Debug, thiserror::Error)]
+enum TakeoverError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("the storage settings were not applied: {0}")]
+    Meta(#[from] MetaError),
+    #[error("the storage settings were not applied: {reason}")]
+    Refused { reason: String },
+    #[error("the import has ended with {status}")]
+    Import { status: ExitStatus },
+    #[error("samples were damaged or refused; delete {} to import again, or move the files of Prometheus away to accept the loss", record.display())]
+    Incomplete { record: PathBuf },
+}
+
+/// Imports what is due. Afterwards all rules run, and the status has the outcome.
+pub(super) async fn run(node: &ApiHandle, shared: &Shared, replacement: &Replacement) {
+    let result = Box::pin(take_over(node, shared, replacement)).await;
+    node.rules().set_imported_history(ImportedHistory::Complete);
+    let warning =
+        result.err().map(|error| format!("the history of Prometheus may be incomplete: {error}; see the log, and restart the node"));
+    warning.iter().for_each(|warning| tracing::error!("{warning}"));
+    node.replacement().report().import_warning = warning;
+}
+
+async fn take_over(node: &ApiHandle, shared: &Shared, replacement: &Replacement) -> Result<(), TakeoverError> {
+    let path = &replacement.tsdb_path;
+    let mut imported = Imported::read(path, &node.cluster().config().node.data)?;
+    let is_head_new = imported.is_due(DirectoryPart::Head);
+    // Blocks that only a longer retention makes due again hold no rule.
+    let importer = Importer { node, shared, path, awaited: imported.range_of_due_blocks(path, node.cluster().clock().now_ms()) };
+    if !is_head_new {
+        importer.release_head();
+    }
+    node.replacement().report().import_warning = (is_head_new || imported.is_due(DirectoryPart::Blocks)).then(|| IMPORTING.to_owned());
+    let id = &node.cluster().config().scrape.workspace;
+    let (workspace, now_ms) = loop {
+        match node.cluster().meta().workspace(id).zip(node.cluster().time().now().ok()).filter(|_| api::health::missing(node).is_none()) {
+            Some(found) => break found,
+            None => tokio::time::sleep(PAUSE).await,
+        }
+    };
+    let limits = &workspace.record.limits;
+    let retention_ms = replacement.retention_ms.unwrap_or(limits.retention_ms);
+    // The node's own scrapes can arrive out of order after an outage, so the file only extends the default window.
+    let default_window_ms = model::time::millis(node.cluster().config().limits.out_of_order_window);
+    let window_ms = replacement.out_of_order_window_ms.map_or(limits.out_of_order_window_ms, |ms| ms.max(default_window_ms));
+    if retention_ms != limits.retention_ms || window_ms != limits.out_of_order_window_ms {
+        let command = ServiceCommand::Configure {
+            retention_ms: Some(retention_ms),
+            out_of_order_window_ms: Some(window_ms),
+            late_window_ms: None,
+            rule_query_offset_s: None,
+            label_set_limits: None,
+        };
+        configure(node, id, command, now_ms).await?;
+    }
+    imported.set_retention(retention_ms);
+    let due: Vec<_> = [DirectoryPart::Head, DirectoryPart::Blocks].into_iter().filter(|part| imported.is_due(*part)).collect();
+    let mut result = Ok(());
+    for part in &due {
+        node.replacement().report().import_warning = Some(IMPORTING.to_owned());
+        tracing::info!(path = %path.display(), "importing {part} of Prometheus");
+        // A part that fails does not keep the other from being imported.
+        let recorded = importer.import(*part).await.and_then(|outcome| Ok(imported.record(*part, outcome)?));
+        result = result.and(recorded);
+    }
+    result?;
+    if !due.is_empty() {
+        tracing::info!("the import has ended; the files of Prometheus are unchanged, and are no longer read");
+    }
+    if imported.has_loss() { Err(TakeoverError::Incomplete { record: imported.into_path() }) } else { Ok(()) }
+}
+
+async fn configure(node: &ApiHandle, id: &str, command: ServiceCommand, now_ms: i64) -> Result<(), TakeoverError> {
+    match propose(node.cluster(), MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms }).await? {
+        MetaResponse::Conflict { reason, .. } | MetaResponse::Full { reason, .. } => Err(TakeoverError::Refused { reason }),
+        _ => Ok(()),
+    }
+}
+
+/// Imports the parts of one data directory.
+struct Importer<'a> {
+    node: &'a ApiHandle,
+    shared: &'a Shared,
+    path: &'a Path,
+    /// The time range of the blocks that rules wait for.
+    awaited: Option<Range<Timestamp>>,
+}
+
+impl Importer<'_> {
+    /// Lets the rules run that need no block.
+    fn release_head(&self) {
+        let history = self.awaited.as_ref().map_or(ImportedHistory::Complete, |range| ImportedHistory::Since(range.end));
+        self.node.rules().set_imported_history(history);
+    }
+
+    async fn import(&self, part: DirectoryPart) -> Result<ImportOutcome, TakeoverError> {
+        if part == DirectoryPart::Head {
+            let outcome = self.import_range(part, None, None).await;
+            self.release_head();
+            return outcome;
+        }
+        let mut outcome = ImportOutcome::Complete;
+        let mut end_ms = None;
+        for start_ms in self.awaited.as_ref().map(stage_starts).unwrap_or_default() {
+            outcome = outcome.max(self.import_range(part, Some(start_ms), end_ms).await?);
+            self.node.rules().set_imported_history(ImportedHistory::Since(start_ms));
+            end_ms = Some(start_ms - 1);
+        }
+        Ok(outcome.max(self.import_range(part, None, end_ms).await?))
+    }
+
+    /// Both ends are included.
+    async fn import_range(
+        &self,
+        part: DirectoryPart,
+        start_ms: Option<Timestamp>,
+        end_ms: Option<Timestamp>,
+    ) -> Result<ImportOutcome, TakeoverError> {
+        let data = &self.node.cluster().config().node.data;
+        let flags = ["--no-external-labels", "--concurrency=1", "--retry-for=5m", "--takeover", "--skip-damaged", "--only", part.name()];
+        let mut arguments = flags.map(OsString::from).to_vec();
+        arguments.extend(start_ms.map(|ms| format!("--start={}", format_time(ms)).into()));
+        arguments.extend(end_ms.map(|ms| format!("--end={}", format_time(ms)).into()));
+        // The root file system of a container is often read-only.
+        arguments.extend(["--tmp-dir".into(), data.into(), "--state-dir".into(), data.into(), "--".into(), self.path.into()]);
+        match tool::run(self.node, self.shared, "import", arguments).await? {
+            status if status.success() => Ok(ImportOutcome::Complete),
+            status if status.code() == Some(EXIT_INCOMPLETE) => Ok(ImportOutcome::Incomplete),
+            status => Err(TakeoverError::Import { status }),
+        }
+    }
+}
+
+/// Returns the starts of all stages but the last. They depend only on the blocks, so an interrupted stage resumes.
+fn stage_starts(blocks: &Range<Timestamp>) -> Vec<Timestamp> {
+    let starts = STAGE_DAYS.into_iter().map(|days| (blocks.end.div_euclid(DAY_MS) - days).saturating_mul(DAY_MS));
+    starts.filter(|start_ms| *start_ms > blocks.start.max(0)).collect()
+}
