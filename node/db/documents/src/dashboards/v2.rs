@@ -28,7 +28,7 @@ fn target(query: &Value) -> Value {
 
 fn transformation(resource: &Value) -> Value {
     let mut transformation = spec_of(resource);
-    transformation["id"] = resource["spec"].get("id").unwrap_or_else(|| plugin(resource)).clone();
+    transformation["id"] = resource["spec"].get("id").cloned().unwrap_or_else(|| plugin(resource).as_str().unwrap_or_default().into());
     transformation
 }
 
