@@ -71,7 +71,8 @@ test("Home and Alerts report failing receivers until the configuration is repair
 test("a banner names a workspace by its alias", async ({ page, open }) => {
   const id = "ws-1b4e28ba-2fa1-41d2-883f-0016d3cca427";
   const problem = { kind: "rules_failing", summary: "", impact: `Users cannot evaluate rules in workspace ${id}.`, runbook: "" };
-  const additions = { "access/caller*": { workspaces: [{ id, alias: "<b>$& shop" }] }, "cluster/status": { problems: [problem] } };
+  const workspaces = [{ id: "default" }, { id, alias: "<b>$& shop" }];
+  const additions = { "access/caller*": { workspaces }, "cluster/status": { problems: [problem] } };
   for (const [path, fields] of Object.entries(additions)) {
     await page.route(`**/${path}`, async (route) => {
       const { data } = (await (await route.fetch()).json()) as { data: object };
