@@ -7,9 +7,9 @@ use std::time::Duration;
 pub struct ShardConfig {
     /// Bytes the head may take before a checkpoint is wanted whatever the log holds.
     pub head_bytes_max: u64,
-    /// Log bytes since the last checkpoint at which one is due.
+    /// Log bytes since the last checkpoint at which one is due. A shard with many series waits longer.
     pub log_bytes_max: u64,
-    /// Time a replay of the log since the last checkpoint may take, on one core.
+    /// Time a replay of the log since the last checkpoint may take, on one core. A shard with many series may take longer.
     pub replay_max: Duration,
     /// Entry time since the last checkpoint after which one is due, if anything was written.
     pub age_max: Duration,

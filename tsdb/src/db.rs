@@ -27,13 +27,15 @@ use options::FamilyOptions;
 use parking_lot::Mutex;
 use registry::{Registry, ShardRow};
 use std::path::PathBuf;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 pub(crate) use registry::NumberState;
 
 /// The share of the memory that keeps what matchers found in index segments.
 const MATCHERS_SHARE: usize = 16;
+/// The share of the memory that caches stored samples for the comparison with late ones.
+const SLICES_SHARE: usize = 16;
 /// The share of the memory that caches the labels of stored series.
 const LABELS_SHARE: usize = 16;
 
@@ -102,6 +104,8 @@ impl Db {
             files: AtomicU64::new(0),
             unflushed: AtomicU64::new(0),
             damaged,
+            slice_bytes_max: options.memory_bytes / SLICES_SHARE,
+            slice_bytes_free: Arc::new((options.memory_bytes / SLICES_SHARE).into()),
             labels: LabelCache::new(options.memory_bytes / LABELS_SHARE),
             matchers: MatcherCache::new(options.memory_bytes / MATCHERS_SHARE),
             dead: space::DeadBytes::default(),
@@ -176,7 +180,11 @@ impl Db {
     /// Bytes that its block cache, label cache and memtables take now, of [`DbOptions::memory_bytes`].
     #[must_use]
     pub fn memory_used(&self) -> u64 {
-        (self.0.engine.options.memory_used() + self.0.engine.labels.bytes()) as u64
+        (self.0.engine.options.memory_used() + self.0.engine.labels.bytes() + self.slice_bytes()) as u64
+    }
+
+    pub(crate) fn slice_bytes(&self) -> usize {
+        self.0.engine.slice_bytes_max - self.0.engine.slice_bytes_free.load(Ordering::Relaxed)
     }
 
     /// Returns the error of a commit that may or may not have reached the disk. Its replica works again only after a restart.

@@ -1,11 +1,13 @@
 //! The leader's side of a `Write`: turns rows with full labels into columns that name known series by id.
 
 mod admission;
+mod refused;
 mod standby;
 #[cfg(test)]
 mod tests;
 
 pub use admission::{Admission, NewSeries};
+pub(crate) use refused::RefusedSeries;
 
 use crate::entry::{self, ColumnsBuilder, Continuing, Created, Origin, PartContent, PartKey, RulesVersion, SeriesRef};
 use crate::head::Head;
@@ -137,7 +139,7 @@ impl EntryBuilder {
         let key = PartKey { batch_id, hash: standby.as_ref().map_or(resolver.hash.finish(), |standby| standby.hash), generation };
         let left_out = standby.as_ref().map(|standby| standby.left_out);
         let content = PartContent { left_out, created: &resolver.created, columns: &self.columns, metadata: &metadata };
-        let rejected = resolver.rejector.and_then(Rejector::finish);
+        let rejected = resolver.rejector.and_then(|rejector| rejector.finish(shard));
         self.values.push(entry::put_part(&mut self.entry, &key, rejected.as_ref(), continuing, origin, content));
         self.parts += 1;
         self.samples += resolver.samples;

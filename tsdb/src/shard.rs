@@ -62,8 +62,9 @@ use crate::entry::{RulesVersion, Twin};
 use crate::error::StoreError;
 use crate::head::Head;
 use crate::postings::Index;
+use crate::resolve::RefusedSeries;
 use crate::state::{Cold, ENDED_MS, Replicated, Tombstones};
-use crate::store::{Day, ShardStore};
+use crate::store::{Day, ShardStore, SliceCache};
 use crate::view::TimeRange;
 use bytes::Bytes;
 use model::{Generation, LogPoint, ShardId, Timestamp};
@@ -103,6 +104,10 @@ pub struct Shard {
     pub(crate) slots_pinned: RwLock<()>,
     /// What the log says of days that are over; follows the log, but is no part of the state.
     digests: Mutex<digest::Digests>,
+    /// Stored samples that late ones are compared with. Only apply takes it, after `head`.
+    slices: Mutex<SliceCache>,
+    /// No other lock is taken while it is held.
+    pub(crate) refused: Mutex<RefusedSeries>,
     /// Work that imports have left. No other lock is taken while it is held.
     imports: Mutex<import::ImportLoad>,
     /// What the leader has seen of standby HA replicas. Taken before `head`, and never with `replicated`.
@@ -196,6 +201,8 @@ impl Shard {
             slots_pinned: RwLock::default(),
             digests: Mutex::default(),
             imports: Mutex::default(),
+            refused: Mutex::default(),
+            slices: Mutex::default(),
             suspects: Mutex::default(),
             cleanup: Mutex::default(),
             durable_cold: Mutex::default(),

@@ -13,7 +13,7 @@
 //! | [`manifest`] | days, parts, what a flip makes true |
 //! | [`checkpoint`], [`part`] | writing: pages, parts, the flip |
 //! | [`rewrite`] | making one part of several, without what was deleted |
-//! | [`view`], `scan`, `newest`, `volume` | reading |
+//! | [`view`], `scan`, `newest`, `slices`, `volume` | reading |
 //! | `segment` | the index of a day |
 //! | [`snapshot`] | sending a shard's data to another replica and installing it there |
 //! | [`faults`] | where tests stop |
@@ -37,6 +37,7 @@ mod scan;
 mod scrub;
 mod segment;
 mod series;
+mod slices;
 pub mod snapshot;
 pub mod view;
 mod volume;
@@ -52,6 +53,7 @@ pub use rewrite::RewritePlan;
 pub use scan::StoredPage;
 pub(crate) use segment::MatcherCache;
 pub use series::SeriesRecord;
+pub(crate) use slices::{CachedSample, SliceCache, WantedSlices};
 pub use snapshot::{ExportMeta, ShardExport, Staged, Staging};
 pub use view::StoreView;
 pub(crate) use volume::volume_in_part;

@@ -254,3 +254,20 @@ fn c9_imported_series_count_against_the_import_quota_and_against_max_series_once
         assert_eq!(value(node, "default", "count(up)", history_ms).await, 2010.0);
     });
 }
+
+#[test]
+fn c8_a_new_workspace_that_refuses_series_gets_the_shards_for_all_of_them_in_one_step() {
+    scenario::run(async |cluster| {
+        let nodes: [Node<'_>; 4] = cluster.start(&[SMALL, "--cluster.scale-lead=3s", "--cluster.scale-series=1000"]).await;
+        wait_level(&nodes).await;
+        let node = nodes[0];
+        let (accepted, _) = explode(node, "default", cluster.now_ms()).await;
+        write(node, "default", &healthy(0..14_000 - accepted, cluster.now_ms())).await.assert_status(400);
+        let resharded = async || {
+            let workspace = list(node, "/cluster/workspaces").await.into_iter().find(|workspace| workspace["id"] == "default")?;
+            workspace["shards"].as_u64().filter(|shards| *shards > 1)
+        };
+        let shards = cluster.eventually("the workspace has more shards", 2 * TIMEOUT, resharded).await;
+        assert!((16..=20).contains(&shards), "{shards} shards after {accepted} accepted series");
+    });
+}

@@ -12,8 +12,8 @@ use model::{ShardId, WorkspaceId};
 use rocksdb::{ColumnFamily, DB, DBPinnableSlice, DBRawIterator, FlushOptions, IngestExternalFileOptions, ReadOptions, WriteBatch};
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 /// Written bytes from which a checkpoint has the memtables flushed. Its write-ahead log takes up to four times the bytes that its files
 /// do, and a start reads it before anything else; below this, more and smaller files would cost more than they save.
@@ -31,6 +31,9 @@ pub(crate) struct Engine {
     pub(super) unflushed: AtomicU64,
     pub(super) damaged: DamagedFiles,
     pub(super) labels: LabelCache,
+    pub(super) slice_bytes_max: usize,
+    /// What the caches of stored slices may still take.
+    pub(crate) slice_bytes_free: Arc<AtomicUsize>,
     pub(super) matchers: MatcherCache,
     pub(super) dead: DeadBytes,
     pub(super) writes: RunningCalls,

@@ -24,7 +24,7 @@ pub(super) struct FamilyOptions {
 }
 
 impl FamilyOptions {
-    /// Half of `memory_bytes` caches blocks, a quarter bounds all memtables together; a sixteenth each caches matchers and labels;
+    /// Half of `memory_bytes` caches blocks, a quarter bounds all memtables together; a sixteenth each caches matchers, labels and slices;
     /// the rest is left for indexes and scans. Families with a damaged file are not compacted.
     pub(super) fn new(memory_bytes: usize, is_damaged: impl Fn(Family) -> bool) -> Self {
         let cache = Cache::new_lru_cache((memory_bytes / 2).max(CACHE_BYTES_MIN));

@@ -52,11 +52,12 @@ pub(super) struct Rejector {
     map: MapState,
     growth: String,
     rejected: Option<RejectedRows>,
+    hashes: Vec<u64>,
 }
 
 impl Rejector {
     pub(super) fn new(shard: &Shard, growth: String) -> Self {
-        Self { shard: shard.id(), map: shard.map_state(), growth, rejected: None }
+        Self { shard: shard.id(), map: shard.map_state(), growth, rejected: None, hashes: Vec::new() }
     }
 
     /// Counts the row as rejected, and returns whether it did. A row without samples stays, because it creates no series. So does one that
@@ -85,10 +86,12 @@ impl Rejector {
         rejected.exemplars += exemplars;
         rejected.excess.samples[SeriesLimit::Memory.counter()] += samples;
         rejected.excess.ordinals.push(row.ordinal);
+        self.hashes.push(row.fp128 as u64);
         Ok(true)
     }
 
-    pub(super) fn finish(self) -> Option<RejectedRows> {
+    pub(super) fn finish(self, shard: &Shard) -> Option<RejectedRows> {
+        shard.refused.lock().add(shard.time_ms(), self.hashes);
         self.rejected
     }
 }

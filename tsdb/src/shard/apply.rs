@@ -8,7 +8,7 @@ use crate::head::{Head, Series};
 use crate::metrics;
 use crate::rows::RowError;
 use crate::state::{Heard, KeptSeries, Replicated};
-use crate::store::StoreView;
+use crate::store::{SliceCache, StoreView};
 use crate::verdict::{ApplyResponse, PartVerdict, Refusal};
 use bytes::Bytes;
 use model::planted::{self, Bug};
@@ -240,6 +240,7 @@ impl Shard {
             Entry::EvictIdle { time_ms } => {
                 replicated.advance(time_ms);
                 self.imports.lock().evicted();
+                *self.slices.lock() = SliceCache::default();
                 self.release_listed();
                 self.count_active(replicated);
                 let before_ms = replicated.ended_before_ms();

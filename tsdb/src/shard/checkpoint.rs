@@ -18,6 +18,10 @@ const REPLAY_PER_SAMPLE: Duration = Duration::from_nanos(200);
 const REPLAY_PER_ENTRY: Duration = Duration::from_micros(5);
 /// Replay time per series that makes a checkpoint worthwhile on an idle node: six times the time that saving a series takes.
 const IDLE_REPLAY_PER_SERIES: Duration = Duration::from_nanos(9600);
+/// A checkpoint saves every series, so the limits of the log and of the replay leave room for this many samples of each.
+const SAMPLES_PER_SERIES: u32 = 30;
+/// What a sample takes in an expanded log entry, rounded up.
+const LOG_BYTES_PER_SAMPLE: u64 = 12;
 /// What a sample takes in the head, roughly.
 const BYTES_PER_SAMPLE: u64 = 2;
 /// Share of the head's budget that must be new before memory alone makes a checkpoint due: a head full of series gains nothing by it.
@@ -94,9 +98,9 @@ impl Shard {
         let replay = since.replay_time();
         if since.blocks_eviction || (self.frees_enough(since.samples) && self.head_bytes() >= config.head_bytes_max) {
             Some(CheckpointReason::HeadBytes)
-        } else if since.log_bytes >= config.log_bytes_max {
+        } else if since.log_bytes >= config.log_bytes_max && since.log_bytes >= u64::from(self.samples_min()) * LOG_BYTES_PER_SAMPLE {
             Some(CheckpointReason::LogBytes)
-        } else if replay >= config.replay_max {
+        } else if replay >= config.replay_max && self.has_enough_samples_per_series() {
             Some(CheckpointReason::ReplayCost)
         } else if since.changes > 0 && u128::try_from(age_ms).unwrap_or(0) >= config.age_max.as_millis() {
             Some(CheckpointReason::Age)
@@ -106,6 +110,16 @@ impl Shard {
         } else {
             None
         }
+    }
+
+    fn samples_min(&self) -> u32 {
+        u32::try_from(self.series_in_head()).unwrap_or(u32::MAX).saturating_mul(SAMPLES_PER_SERIES)
+    }
+
+    /// Whether enough was written since the last checkpoint to justify one that only shortens the replay.
+    #[must_use]
+    pub fn has_enough_samples_per_series(&self) -> bool {
+        self.replay_time() >= REPLAY_PER_SAMPLE * self.samples_min()
     }
 
     /// Makes a checkpoint due, even if no entry was applied since the last one.

@@ -43,6 +43,12 @@ impl Shard {
         SeriesMemory { label_bytes: all - samples + self.index.read().bytes(), sample_bytes: samples - sealed + unsent }
     }
 
+    /// Estimates the distinct series that this replica, as the leader, has refused for lack of memory in the last minutes.
+    #[must_use]
+    pub fn refused_series(&self) -> u64 {
+        self.refused.lock().estimate(self.time_ms())
+    }
+
     /// Returns the most common metric among the newest series, and its label with the most values among them.
     #[must_use]
     pub fn fastest_growing(&self) -> Option<(String, String)> {

@@ -1,4 +1,4 @@
-//! What the shard asks its store: the last checkpoint at a start, and samples that left the head.
+//! Restores a shard from its last checkpoint.
 
 mod series;
 
@@ -11,11 +11,10 @@ use crate::head::Head;
 use crate::keys::Family;
 use crate::metadata::Families;
 use crate::postings::Index;
-use crate::record::Content;
 use crate::select::Source;
 use crate::state::{BatchRing, Cold, DayVersion, Elections, Exemplars, ImportElections, Meter, Replicated, Restored, Tombstone, read_page};
 use crate::store::{Day, ShardStore};
-use model::{SeriesId, Timestamp};
+use model::Timestamp;
 use series::{Decoders, LabelSource};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -143,10 +142,5 @@ impl Shard {
     /// The workspace's constant key of label hashes.
     pub(super) fn hash_key(&self) -> u64 {
         self.replicated.lock().map.placement_key
-    }
-
-    /// What a sample is that a listed part holds, if entry `since` or a later one wrote it.
-    pub(super) fn find_stored(&self, sid: u32, metric: u32, t: Timestamp, since: u64) -> Result<Option<Content>, StoreError> {
-        self.store().view().lookup(SeriesId(sid), metric, t, since)
     }
 }

@@ -22,6 +22,7 @@ mod indexed;
 mod label_cache;
 mod labels;
 mod large;
+mod late;
 mod life;
 mod memory;
 mod packed;

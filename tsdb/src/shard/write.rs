@@ -1,6 +1,7 @@
 //! Writing one part of an entry into the head, sample by sample.
 
 mod ha;
+mod late;
 mod newcomers;
 
 pub(super) use ha::HaRole;
@@ -8,9 +9,9 @@ pub(super) use ha::HaRole;
 use super::Shard;
 use super::apply::Fault;
 use super::cold::admitting_cold_day;
-use super::judge::{Decision, Newest, judge, newest_of, settled};
+use super::judge::{Decision, Newest, judge, newest_of};
 use crate::entry::{Continuing, Created, EntryError, Origin, RejectedRows, RulesVersion, SeriesRef, WriteRow, WriteRows};
-use crate::head::{Decoded, Head, Line, join};
+use crate::head::{Head, Line, join};
 use crate::import::HaReplica;
 use crate::metadata::FamilyMetadata;
 use crate::metrics;
@@ -19,6 +20,7 @@ use crate::state::{Replicated, Stored, hour_of, minute_of};
 use crate::store::Day;
 use crate::verdict::{FirstError, PartVerdict, Refusal};
 use ha::{HaSender, OfferedSample};
+use late::LateLookups;
 use model::hash::fp128;
 use model::labels::METRIC_NAME;
 use model::planted::{self, Bug};
@@ -81,7 +83,7 @@ pub(super) struct Writer<'a> {
     shortest_distance_ms: i64,
     /// Exemplars that came before the first sample of their series, by the series' index in `created`.
     early_exemplars: BTreeMap<usize, Vec<Exemplar<'a>>>,
-    scratch: Decoded,
+    late: LateLookups<'a>,
 }
 
 impl<'a> Writer<'a> {
@@ -104,7 +106,7 @@ impl<'a> Writer<'a> {
             in_day: None,
             shortest_distance_ms: i64::MAX,
             early_exemplars: BTreeMap::new(),
-            scratch: Decoded::default(),
+            late: LateLookups::new(shard),
         }
     }
 
@@ -165,6 +167,10 @@ impl<'a> Writer<'a> {
                 (Some(slot), _) => self.row(state, &mut head, &mut rows, row, slot)?,
                 (None, SeriesRef::Created(at)) => self.new_row(state, &mut head, &mut rows, row, at as usize)?,
                 (None, SeriesRef::Known(sid)) => unreachable!("series {sid} was resolved"),
+            }
+            if self.late.wants_prefetch() {
+                let prefetch = || self.late.prefetch(rows.clone(), known.as_slice(), &self.targets.created);
+                RwLockWriteGuard::unlocked(&mut head, prefetch).map_err(EntryError::from)?;
             }
         }
         drop(head);
@@ -335,7 +341,7 @@ impl<'a> Writer<'a> {
 
     /// Writes a row of a series that has a slot.
     fn row(&mut self, state: &mut Replicated, head: &mut Head, rows: &mut WriteRows<'_>, row: WriteRow, slot: u32) -> Result<(), Fault> {
-        self.scratch.forget();
+        self.late.begin_row();
         for _ in 0..row.samples {
             let sample = rows.next_sample().map_err(EntryError::from)?;
             let Some(line) = head.line(slot) else { continue };
@@ -354,7 +360,7 @@ impl<'a> Writer<'a> {
             if self.deduplicates(state, head, slot, OfferedSample { timestamp_ms: sample.timestamp_ms, content }) {
                 continue;
             }
-            let find = || self.shard.find(state, head, slot, sample.timestamp_ms, &mut self.scratch);
+            let find = || self.late.find(state, head, slot, sample.timestamp_ms);
             let decision = judge(state.rules(), known_newest(state, line), sample.timestamp_ms, content, find)?;
             match decision {
                 Decision::Append => {
@@ -397,7 +403,7 @@ impl<'a> Writer<'a> {
         if self.deduplicates(state, head, slot, OfferedSample { timestamp_ms, content }) {
             return Ok(());
         }
-        let find = || self.shard.find(state, head, slot, timestamp_ms, &mut self.scratch);
+        let find = || self.late.find(state, head, slot, timestamp_ms);
         let decision = judge(state.rules(), known_newest(state, line), timestamp_ms, content, find)?;
         let before_ms = line.latest_ms();
         match decision {
@@ -466,21 +472,6 @@ fn known_newest(state: &Replicated, line: &Line) -> Newest {
 /// The newest sample of a line, unless it was deleted or its day dropped: what such a one was is not known once its series left the head.
 fn newest_content(state: &Replicated, line: &Line) -> Option<Content> {
     known_newest(state, line).filter(|(t, _)| *t >= state.dropped_before_ms).and_then(|(_, content)| content)
-}
-
-impl Shard {
-    /// Looks a sample up in the logical content: the head, then what parts hold. Finds nothing in a cold day.
-    fn find(&self, state: &Replicated, head: &Head, slot: u32, t: Timestamp, scratch: &mut Decoded) -> Result<Option<Content>, Fault> {
-        if state.cold.holds(t) {
-            return Ok(None);
-        }
-        let (series, line) = head.series(slot).zip(head.line(slot)).expect("only apply removes a series from its slot");
-        let deleted_before = state.tombstones.before(t, || self.labels_of_series(series));
-        match settled(line.find(t, deleted_before, scratch)?) {
-            Some(found) => Ok(found),
-            None => Ok(self.find_stored(series.sid, series.metric, t, deleted_before)?),
-        }
-    }
 }
 
 /// Where on disk a metric's series lie together. Keyed, so that keys on disk tell no name; two names may share a number.

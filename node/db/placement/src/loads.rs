@@ -3,7 +3,10 @@
 //!
 //! The history is kept in memory. Every replica of the meta group gathers it, so that a new leader need not start over.
 
+mod shard_count;
 mod window;
+
+pub use shard_count::Thresholds;
 
 use super::planner::Cost;
 use super::scaler;
@@ -16,6 +19,7 @@ use meta::state::{MetaState, ReplicaRole, ScaleReason, ShardRecord, WorkspaceRec
 use meta::{LEVEL_REPLACE_SHARDS, MetaCommand, MetaResponse};
 use model::{ShardId, StoreId};
 use proto::node::{LoadsReply, LoadsRequest, SeenLoad, ShardLoad};
+use shard_count::SeriesGrowth;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,8 +48,6 @@ const COOL_DOWN: Duration = Duration::from_secs(60);
 const SLACK: f64 = 1000.0;
 /// The part of its own rate by which moving a leader must relieve the busiest store. Each move interrupts the writes of its shard.
 const RELIEF_MIN: f64 = 0.1;
-/// The part of what makes a workspace grow below which it shrinks.
-const SHRINK_BELOW: f64 = 0.2;
 
 /// What is known of one shard.
 #[derive(Clone, Debug, Default)]
@@ -62,6 +64,9 @@ struct Known {
     series: u64,
     /// Series in the head that are active and have not moved to another shard.
     active_series: u64,
+    /// Series that it has recently refused for lack of memory.
+    refused_series: u64,
+    growth: SeriesGrowth,
     /// Series IDs that it has assigned.
     series_ids: u64,
     /// Samples accepted during the period that resharding averages over.
@@ -78,19 +83,6 @@ pub struct Loads {
     shards: BTreeMap<u64, Known>,
     /// When the first of them was heard of.
     since: Option<Duration>,
-}
-
-/// From which load on a shard is too much for itself.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Thresholds {
-    /// Samples a second, on average since `over` at least; 0 is no threshold.
-    pub samples: f64,
-    /// Series; 0 is no threshold.
-    pub series: f64,
-    /// How long is looked on before anything changes.
-    pub over: Duration,
-    /// Shards that a workspace keeps.
-    pub shards_min: usize,
 }
 
 impl Loads {
@@ -112,6 +104,8 @@ impl Loads {
         known.window.record(at, known.last.0, window);
         (known.series, known.bytes, known.series_ids) = (series, bytes, series_ids);
         known.active_series = active_series.map_or(series, |active| active.min(series));
+        known.refused_series = load.refused_series;
+        known.growth.record(at, known.active_series.saturating_add(known.refused_series));
     }
 
     /// Records which store has reported the load of a shard.
@@ -204,43 +198,6 @@ impl Loads {
         (relief > known.rate * RELIEF_MIN).then_some((record.shard, to, relief))
     }
 
-    /// The number of shards that a workspace should have, if it is another than it has.
-    #[must_use]
-    pub fn wanted_shards(&self, workspace: &WorkspaceRecord, thresholds: Thresholds, now: Duration) -> Option<u32> {
-        let current = workspace.current_shards();
-        let shards: Vec<&Known> = current.iter().map(|shard| self.shards.get(shard)).collect::<Option<_>>()?;
-        let mean = |known: &&Known| known.window.mean(now, known.last.0);
-        let over = shards.iter().map(|known| mean(known).0).min()?;
-        // Without a threshold, the load would count as zero and even a busy workspace would lose shards.
-        let has_threshold = thresholds.samples > 0.0 || thresholds.series > 0.0;
-        if workspace.pending.is_some() || !has_threshold {
-            return None;
-        }
-        let n = current.len() as f64;
-        let share = |sum: f64, limit: f64| if limit > 0.0 { sum / (limit * n) } else { 0.0 };
-        let series = share(shards.iter().map(|known| known.active_series as f64).sum(), thresholds.series);
-        // A workspace that began small does not wait for a full window.
-        let is_small = workspace.generations.len() == 1 && current.len() < thresholds.shards_min;
-        let recent = share(shards.iter().map(|known| known.rate).sum(), thresholds.samples);
-        if is_small && over >= MEMORY.min(thresholds.over) && recent.max(series) > 1.0 {
-            return u32::try_from(thresholds.shards_min).ok();
-        }
-        if over < thresholds.over {
-            return None;
-        }
-        let load = share(shards.iter().map(|known| mean(known).1).sum(), thresholds.samples).max(series);
-        // A step is at least half as much again and at most twice, so that it is neither soon too small nor a shock.
-        let wanted = if load > 1.0 {
-            (n * load.clamp(1.5, 2.0)).ceil()
-        } else if load < SHRINK_BELOW {
-            (n / 2.0).ceil().max(thresholds.shards_min as f64)
-        } else {
-            return None;
-        };
-        let is_change = if load > 1.0 { wanted > n } else { wanted < n };
-        is_change.then_some(wanted as u32)
-    }
-
     /// Returns the current shards of a workspace that have assigned at least `ids_max` series IDs.
     #[must_use]
     pub fn exhausted_shards(&self, workspace: &WorkspaceRecord, ids_max: u64) -> Vec<u64> {
@@ -273,6 +230,7 @@ pub fn own(node: &PlacementHandle) -> LoadsReply {
             term: status.term,
             active_series,
             series_ids,
+            refused_series: local.shard.refused_series(),
         })
     };
     let meta_term = node.cluster().meta_leader_term();
@@ -363,10 +321,14 @@ async fn act(node: &Arc<PlacementHandle>, meta: &MetaState) -> Result<(), cluste
             series: config.scale_series as f64,
             over: config.scale_lead * scaler::LEADS_BETWEEN,
             shards_min: shards_min(meta, config.initial_shards),
+            stores: kept_stores(meta),
         };
+        if !scaler::may_begin(workspace, node.cluster().time().latest(), config.scale_lead) {
+            continue;
+        }
         let wanted = node.wanted_shards(workspace, thresholds, now);
         let mut replace = node.exhausted_shards(workspace, config.scale_series_ids);
-        if meta.level < LEVEL_REPLACE_SHARDS || !scaler::may_begin(workspace, node.cluster().time().latest(), config.scale_lead) {
+        if meta.level < LEVEL_REPLACE_SHARDS {
             replace.clear();
         }
         let same = u32::try_from(workspace.current_shards().len()).ok().filter(|_| !replace.is_empty());

@@ -34,7 +34,7 @@ impl fmt::Debug for ControlMachines {
 #[derive(Debug)]
 #[must_use = "dropping the permit releases it"]
 pub struct RewritePermit<'a> {
-    _guard: tokio::sync::MutexGuard<'a, ()>,
+    _guard: tokio::sync::RwLockWriteGuard<'a, ()>,
 }
 
 /// What a [`StorageHandle`] is made from.
@@ -64,7 +64,7 @@ pub struct StorageHandle {
     control_machines: ControlMachines,
     meta_machine: Mutex<Option<Arc<MetaMachine>>>,
     head_room: Arc<HeadRoom>,
-    rewriting: tokio::sync::Mutex<()>,
+    rewriting: tokio::sync::RwLock<()>,
     idle: AtomicBool,
     query_workers: promql::Workers,
     query_memory: QueryMemory,
@@ -89,7 +89,7 @@ impl StorageHandle {
             routing: Routing::default(),
             meta_machine: Mutex::default(),
             head_room: Arc::default(),
-            rewriting: tokio::sync::Mutex::default(),
+            rewriting: tokio::sync::RwLock::default(),
             idle: AtomicBool::new(false),
             query_workers: promql::Workers::new(if model::threads::are_inline() { 1 } else { base::compute::cores() }),
         }
@@ -192,7 +192,12 @@ impl StorageHandle {
 
     /// Waits until nothing else on this node rewrites parts or reads as much. The next caller waits until the permit is dropped.
     pub async fn acquire_rewrite_permit(&self) -> RewritePermit<'_> {
-        RewritePermit { _guard: self.rewriting.lock().await }
+        RewritePermit { _guard: self.rewriting.write().await }
+    }
+
+    /// As [`Self::acquire_rewrite_permit`], for the compactor's work on different replicas, which may overlap.
+    pub(crate) async fn share_rewrite_permit(&self) -> tokio::sync::RwLockReadGuard<'_, ()> {
+        self.rewriting.read().await
     }
 
     /// Notes whether the process takes a small share of a core: the time to do what can wait.

@@ -1,13 +1,15 @@
-//! Rewrites parts when that is due, one replica at a time on a node: days that are over, many flushes, what deletes left. Then it
+//! Rewrites parts when that is due, one replica per eight cores at a time: days that are over, many flushes, what deletes left. Then it
 //! frees the disk space of what is gone.
 
 mod space;
 
 use super::damage::Damage;
-use super::{LocalShard, import, repair};
+use super::{LocalShard, import, keeper, repair};
 use crate::{StorageHandle, metrics};
 use base::task;
 use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use model::ShardId;
 use space::Space;
 use std::collections::HashMap;
@@ -38,16 +40,24 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
         let mut space = Space::default();
         loop {
             paused.retain(|_, until| *until > Instant::now());
-            for local in node.shards().all() {
-                // A full disk has no room for a second copy of a day.
-                let may_rewrite = !paused.contains_key(&local.id) && !node.cluster().disk_state().is_full();
-                if may_rewrite
-                    && local.is_recovered()
-                    && let Err(Pause(pause)) = tend(&node, &local).await
+            let mut shards = node.shards().all();
+            shards.retain(|local| !paused.contains_key(&local.id) && local.is_recovered());
+            let mut running = FuturesUnordered::new();
+            let mut waiting = shards.iter();
+            loop {
+                while running.len() < keeper::concurrency()
+                    && let Some(local) = waiting.next()
                 {
-                    paused.insert(local.id, Instant::now() + pause);
+                    running.push(tend(&node, local).map(|result| (local.id, result)));
+                }
+                match running.next().await {
+                    Some((shard, Err(Pause(pause)))) => _ = paused.insert(shard, Instant::now() + pause),
+                    Some((_, Ok(()))) => {}
+                    None => break,
                 }
             }
+            drop(running);
+            drop(shards);
             damage.tend(&node).await;
             let has_freed = space.free(&node).await;
             let wants_more = |local: &Arc<LocalShard>| !paused.contains_key(&local.id) && local.shard.wants_rewrite(true);
@@ -62,6 +72,10 @@ struct Pause(Duration);
 
 /// Does what is due for one replica.
 async fn tend(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> Result<(), Pause> {
+    // A full disk has no room for a second copy of a day.
+    if node.cluster().disk_state().is_full() {
+        return Ok(());
+    }
     if let Some((day, _)) = local.shard.damaged_days().into_iter().max_by_key(|(_, has_samples)| *has_samples) {
         let is_stuck = |file: &DamagedFile| file.first_day().is_some() && !file.can_be_dropped() && local.shard.has_parts_in(file);
         if node.db().damaged_files().is_ok_and(|files| files.iter().any(is_stuck)) {
@@ -97,7 +111,7 @@ async fn compare(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> bool {
     if status.is_leader
         && let Some(day) = local.shard.wants_day_digest()
     {
-        let _alone = node.acquire_rewrite_permit().await;
+        let _permit = node.share_rewrite_permit().await;
         return match task::background(move || shard.day_digest(day)).await {
             // Not proposed, or changed meanwhile: later.
             Ok(Ok(Some(digest))) => local.group.propose(tsdb::entry::day_digest(digest), Some(status.term)).await.is_ok(),
@@ -107,7 +121,7 @@ async fn compare(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> bool {
         };
     }
     if local.shard.wants_digest_check() {
-        let _alone = node.acquire_rewrite_permit().await;
+        let _permit = node.share_rewrite_permit().await;
         return match task::background(move || shard.check_digest()).await {
             Ok(Ok(_)) => true,
             Ok(Err(error)) => unchecked(local, &error),
@@ -124,7 +138,7 @@ fn unchecked(local: &LocalShard, error: &dyn std::fmt::Display) -> bool {
 
 /// Rewrites what is due first. It stops early when the node drains or imports need a checkpoint.
 async fn rewrite(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> Result<(), Pause> {
-    let _alone = node.acquire_rewrite_permit().await;
+    let _permit = node.share_rewrite_permit().await;
     let began = Instant::now();
     let must_stop = || node.cluster().is_shutting_down() || import::is_overrun(node, local);
     let stop = StopOnDrop(Arc::new(AtomicBool::new(must_stop())));

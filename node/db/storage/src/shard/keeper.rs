@@ -1,4 +1,4 @@
-//! Writes checkpoints when they are due, one at a time on a node, and lets the log go behind them.
+//! Writes checkpoints when they are due, one per eight cores at a time, and lets the log go behind them.
 
 use super::{LocalShard, damage, import};
 use crate::StorageHandle;
@@ -6,6 +6,7 @@ use crate::meta_machine::MetaMachine;
 use crate::metrics;
 use base::{compute, task};
 use futures::future::BoxFuture;
+use futures::{StreamExt, stream};
 use model::seal::Seal;
 use model::{ShardId, WorkspaceId};
 use raft::FatalError;
@@ -17,6 +18,7 @@ use tokio::time::Instant;
 use tsdb::shard::Shard;
 
 const ROUND: Duration = Duration::from_millis(500);
+const CORES_PER_WRITER: usize = 8;
 /// CPU share below which the node counts as idle.
 const IDLE_SHARE: f64 = 0.2;
 /// Meta entries after which its state is written.
@@ -51,6 +53,7 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
             }
             let idle = cpu.sample(&node) < IDLE_SHARE;
             node.set_idle(idle);
+            let mut due = Vec::new();
             for local in node.shards().all() {
                 let shard = &local.shard;
                 let mut is_left_alone = || {
@@ -60,9 +63,10 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
                 if is_free(shard, &local.workspace, &node.keys().seal)
                     && (shard.wants_checkpoint(idle).is_some() || (idle && is_left_alone()))
                 {
-                    checkpoint(&local).await;
+                    due.push(local);
                 }
             }
+            checkpoint_all(&node, due).await;
             silences.retain(|shard, _| node.shards().get(*shard).is_some());
             if let Some(local) = import::due_checkpoint(&node, |local| is_free(&local.shard, &local.workspace, &node.keys().seal)) {
                 checkpoint(&local).await;
@@ -91,6 +95,21 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
             show_active_series(&node, &mut shown);
         }
     })
+}
+
+/// Returns how many checkpoints a node writes at once, and how many compactions it runs.
+pub(super) fn concurrency() -> usize {
+    if model::threads::are_inline() { 1 } else { compute::cores().div_ceil(CORES_PER_WRITER) }
+}
+
+async fn checkpoint_all(node: &StorageHandle, shards: Vec<Arc<LocalShard>>) {
+    let write = |local: Arc<LocalShard>| async move {
+        // A rewrite may have begun while the earlier ones were written.
+        if is_free(&local.shard, &local.workspace, &node.keys().seal) {
+            checkpoint(&local).await;
+        }
+    };
+    stream::iter(shards).for_each_concurrent(concurrency(), write).await;
 }
 
 /// Whether a checkpoint of a shard can be written now. One that is being rewritten has its turn afterwards, and one whose workspace's key is
@@ -140,22 +159,25 @@ async fn keep_log_short(node: &StorageHandle) {
     }
 }
 
-/// Checkpoints the replica whose log a start would take longest to apply again, when it would take too long for all of them.
+/// Checkpoints the replicas with the longest replays, when a start would take too long for all of them.
 async fn keep_start_short(node: &StorageHandle) {
     let shards = node.shards().all();
-    let replay = |local: &Arc<LocalShard>| (local.shard.replay_time(), is_free(&local.shard, &local.workspace, &node.keys().seal));
-    let replays: Vec<(Duration, bool)> = shards.iter().map(replay).collect();
-    if let Some(longest) = overlong(&replays, compute::cores()).and_then(|at| shards.get(at)) {
-        checkpoint(longest).await;
-    }
+    let is_ready =
+        |local: &LocalShard| local.shard.has_enough_samples_per_series() && is_free(&local.shard, &local.workspace, &node.keys().seal);
+    let replays: Vec<(Duration, bool)> = shards.iter().map(|local| (local.shard.replay_time(), is_ready(local))).collect();
+    let longest = overlong(&replays, compute::cores()).into_iter().take(concurrency()).map(|at| Arc::clone(&shards[at])).collect();
+    checkpoint_all(node, longest).await;
 }
 
-/// The longest replay that a checkpoint can shorten now, if all together take longer than a start may (`invariants.md` C2).
-fn overlong(replays: &[(Duration, bool)], cores: usize) -> Option<usize> {
-    let max = REPLAY_MAX * u32::try_from(cores).unwrap_or(u32::MAX);
-    let all: Duration = replays.iter().map(|(time, _)| *time).sum();
-    let free = replays.iter().enumerate().filter(|(_, (_, is_free))| *is_free && all > max);
-    free.max_by_key(|(_, (time, _))| *time).map(|(at, _)| at)
+/// The replays that a checkpoint can shorten now, longest first, if they together take longer than a start may (`invariants.md` C2).
+/// The others do not count, because no checkpoint of a small shard makes up for them.
+fn overlong(replays: &[(Duration, bool)], cores: usize) -> Vec<usize> {
+    let mut ready: Vec<usize> = (0..replays.len()).filter(|at| replays[*at].1).collect();
+    if ready.iter().map(|at| replays[*at].0).sum::<Duration>() <= REPLAY_MAX * u32::try_from(cores).unwrap_or(u32::MAX) {
+        return Vec::new();
+    }
+    ready.sort_by_key(|at| Reverse(replays[*at].0));
+    ready
 }
 
 /// Checkpoints one replica and purges its log behind that; errors are logged, the log then stays.
@@ -302,8 +324,8 @@ mod tests {
     #[test]
     fn c2_replica_with_the_longest_replay_is_next_when_all_together_take_too_long() {
         let replays = [(4, false), (3, true), (4, true)].map(|(seconds, is_free)| (Duration::from_secs(seconds), is_free));
-        assert_eq!((overlong(&replays, 3), overlong(&replays, 2)), (None, Some(2)));
-        assert_eq!(overlong(&replays[..1], 0), None, "its turn comes when it is free");
+        assert_eq!((overlong(&replays, 2), overlong(&replays, 1)), (vec![], vec![2, 1]));
+        assert!(overlong(&replays[..1], 0).is_empty(), "its turn comes when it is free");
     }
 
     #[test]
