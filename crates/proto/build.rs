@@ -1,7 +1,15 @@
 //! Compiles the .proto files without a system `protoc`.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let files = ["proto/prometheus.proto", "proto/remote_read.proto", "proto/exposition.proto", "proto/raft.proto", "proto/node.proto"];
+    let files = [
+        "proto/prometheus.proto",
+        "proto/remote_read.proto",
+        "proto/exposition.proto",
+        "proto/raft.proto",
+        "proto/node.proto",
+        "proto/trace.proto",
+        "proto/profile.proto",
+    ];
     for file in files {
         println!("cargo:rerun-if-changed={file}");
     }

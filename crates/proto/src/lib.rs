@@ -26,6 +26,16 @@ pub mod exposition {
     include!(concat!(env!("OUT_DIR"), "/flotilla.exposition.rs"));
 }
 
+/// The export of spans by OTLP.
+pub mod trace {
+    include!(concat!(env!("OUT_DIR"), "/flotilla.trace.rs"));
+}
+
+/// The pprof format.
+pub mod profile {
+    include!(concat!(env!("OUT_DIR"), "/flotilla.profile.rs"));
+}
+
 /// Raft between stores.
 pub mod raft {
     include!(concat!(env!("OUT_DIR"), "/flotilla.raft.rs"));

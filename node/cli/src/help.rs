@@ -25,7 +25,7 @@ const HEADINGS: &[(&str, &str)] = &[
     ("Cluster", "rpc cluster"),
     ("Access control", "auth audit"),
     ("AWS", "aws sns"),
-    ("Storage", "storage limits"),
+    ("Storage", "storage limits ingest"),
     ("Key providers", "kms vault"),
     ("Backups", "backup"),
     ("Cold tier", "cold"),
@@ -35,7 +35,7 @@ const HEADINGS: &[(&str, &str)] = &[
     ("Dashboards", "dashboards"),
     ("Outbound connections", "egress emergency"),
     ("Compatibility", "compat"),
-    ("Logs and metrics", "log self_metrics"),
+    ("Logs and metrics", "log tracing self_metrics"),
 ];
 
 /// The settings that `-h` shows.

@@ -4,6 +4,7 @@ use crate::{ContentUnavailable, EgressFault, Fetched, MetaError, MetaView};
 use base::compute::{ComputeError, Lane};
 use base::config::Config;
 use base::memory::Shares;
+use base::span::Tracer;
 use base::task::Tasks;
 use cluster::exposition::Exposition;
 use cluster::time::ClusterTime;
@@ -24,6 +25,8 @@ pub trait LocalNode: Debug + Send + Sync {
     fn shares(&self) -> &Shares;
     /// Its background tasks, which end when it stops.
     fn tasks(&self) -> &Tasks;
+    /// Starts the spans of its work.
+    fn tracer(&self) -> &Arc<Tracer>;
     /// Its clocks.
     fn clock(&self) -> &Arc<dyn Clock>;
     /// The threads for long computations.

@@ -18,6 +18,7 @@ use crate::view::MetaView;
 use base::compute::{ComputeError, Lane};
 use base::config::Config;
 use base::memory::Shares;
+use base::span::Tracer;
 use base::task::{self, Tasks};
 use model::{Clock, StoreId};
 use parking_lot::RwLock;
@@ -59,6 +60,7 @@ pub struct ClusterParts {
 pub struct ClusterHandle {
     config: Config,
     tasks: Tasks,
+    tracer: Arc<Tracer>,
     clock: Arc<dyn Clock>,
     time: Arc<ClusterTime>,
     identity: RwLock<Identity>,
@@ -98,6 +100,7 @@ impl ClusterHandle {
             .screen_callers(processes.own(), move |store, process| screen.check(store, process).map_err(|error| error.to_string()));
         Self {
             tasks: Tasks::default(),
+            tracer: Arc::new(Tracer::new(config.tracing.clone(), Arc::clone(&clock))),
             time: Arc::new(ClusterTime::new(Arc::clone(&clock))),
             meta,
             second_look: SecondLook::default(),
@@ -142,6 +145,12 @@ impl ClusterHandle {
     #[must_use]
     pub fn clock(&self) -> &Arc<dyn Clock> {
         &self.clock
+    }
+
+    /// Starts the spans of requests.
+    #[must_use]
+    pub fn tracer(&self) -> &Arc<Tracer> {
+        &self.tracer
     }
 
     /// Cluster time.

@@ -4,6 +4,7 @@ use crate::Database;
 use base::compute::Lane;
 use base::config::Config;
 use base::memory::Shares;
+use base::span::Tracer;
 use base::task::Tasks;
 use bytes::Bytes;
 use cluster::copies::Restriction;
@@ -40,6 +41,10 @@ impl LocalNode for Database {
 
     fn tasks(&self) -> &Tasks {
         self.cluster.tasks()
+    }
+
+    fn tracer(&self) -> &Arc<Tracer> {
+        self.cluster.tracer()
     }
 
     fn clock(&self) -> &Arc<dyn Clock> {

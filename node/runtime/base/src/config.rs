@@ -21,12 +21,14 @@ mod keys;
 mod layers;
 mod legacy;
 mod machine;
+mod redacted;
 mod replacement;
 mod resolve;
 mod rules;
 mod scrape;
 pub mod settings;
 mod shared;
+mod spans;
 mod store;
 mod tls;
 mod value;
@@ -50,12 +52,14 @@ pub use issuers::{ClientAuthMethod, IssuerConfig, KeySource, SsoConfig};
 pub use keys::{KeysConfig, KmsConfig, VaultConfig, VaultToken};
 pub use legacy::Legacy;
 pub use machine::Machine;
+pub use redacted::RedactedSettings;
 pub use replacement::{AlertRestore, Changes, Replacement, SizeLimit};
 pub use resolve::Effective;
 pub use rules::RulesConfig;
 pub use scrape::{ScrapeConfig, ScrapeEnvironment};
 pub use settings::{Agreement, Flags, Setting};
 pub use shared::{Fingerprints, SharedSettings};
+pub use spans::TracingConfig;
 pub use store::{AzureConfig, AzureCredentials, BackupLocation, BucketService, S3Config, StoreConfig};
 pub use tls::{ClientAuth, RpcTls, TlsMode, WebTls};
 pub use value::{CorsOrigin, ValueError, cluster_name, read_text};
@@ -78,6 +82,8 @@ pub struct Config {
     pub keys: KeysConfig,
     /// What a new cluster's workspaces accept.
     pub limits: LimitsConfig,
+    /// The write path.
+    pub ingest: IngestConfig,
     /// Bounds of queries on this node.
     pub query: QueryConfig,
     /// The evaluation of rules.
@@ -110,6 +116,10 @@ pub struct Config {
     pub legacy: Legacy,
     /// Log lines.
     pub log: LogConfig,
+    /// The slow log and the export of spans.
+    pub tracing: TracingConfig,
+    /// All settings, for bug reports.
+    pub redacted: RedactedSettings,
     /// The values that this node compares with the others.
     pub shared: SharedSettings,
 }
@@ -327,6 +337,13 @@ pub struct LimitsConfig {
     pub late_window: Duration,
     /// How old a sample may be that is not newer than everything its series has.
     pub out_of_order_window: Duration,
+}
+
+/// The write path.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IngestConfig {
+    /// Whether small writes may wait for others, to share log entries, messages and syncs.
+    pub batch_wait: bool,
 }
 
 /// Bounds of queries on this node.

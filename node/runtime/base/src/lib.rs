@@ -1,4 +1,4 @@
-//! What every layer of a node needs: configuration, tasks and worker pools, memory budgets, logging, sockets, TLS and AWS credentials.
+//! What every layer of a node needs: configuration, tasks and worker pools, memory budgets, logs, spans, sockets, TLS and AWS credentials.
 
 pub mod aws;
 pub mod client;
@@ -11,6 +11,7 @@ pub mod memory;
 pub mod metrics;
 pub mod scope;
 pub mod signals;
+pub mod span;
 pub mod task;
 pub mod telemetry;
 pub mod tls;

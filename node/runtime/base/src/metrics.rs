@@ -8,6 +8,9 @@ const OPEN_CONNECTIONS: &str = "flotilla_open_connections";
 const CONNECTIONS_LIMIT: &str = "flotilla_connections_limit";
 const EVICTED_CONNECTIONS: &str = "flotilla_evicted_connections_total";
 const PANICS: &str = "flotilla_panics_total";
+const SLOW_REQUESTS: &str = "flotilla_slow_requests_total";
+const SPANS_EXPORTED: &str = "flotilla_spans_exported_total";
+const SPANS_DROPPED: &str = "flotilla_spans_dropped_total";
 const TLS_HANDSHAKES: &str = "flotilla_tls_handshakes_total";
 const TLS_REFUSALS: &str = "flotilla_tls_refused_total";
 const TLS_RELOADS: &str = "flotilla_tls_reloads_total";
@@ -27,6 +30,9 @@ pub fn describe() {
     describe_counter!(EVICTED_CONNECTIONS, "Idle connections closed to admit new ones, by listener.");
     describe_counter!(PANICS, "Panics that this process has survived.");
     counter!(PANICS).increment(0);
+    describe_counter!(SLOW_REQUESTS, "Requests that took at least log.slow_requests, by `kind`, including those that were not logged.");
+    describe_counter!(SPANS_EXPORTED, "Spans that the OTLP receiver has accepted.");
+    describe_counter!(SPANS_DROPPED, "Sampled spans that were lost, by `reason` (`queue_full` or `export_failed`).");
     describe_counter!(TLS_HANDSHAKES, "Accepted connections, by `door` and `encrypted`.");
     describe_counter!(TLS_REFUSALS, "Rejected connections, by `door`, `side` (`accept` or `connect`) and `reason`.");
     describe_counter!(TLS_RELOADS, "Reloads of changed certificate files, by `door` and `outcome`.");
@@ -48,6 +54,21 @@ pub(crate) fn set_connections_limit(listener: &'static str, connections: usize) 
 /// Counts an idle connection that was closed to admit a new one.
 pub(crate) fn count_evicted_connection(listener: &'static str) {
     counter!(EVICTED_CONNECTIONS, "listener" => listener).increment(1);
+}
+
+/// Counts a slow request.
+pub(crate) fn count_slow_request(kind: &'static str) {
+    counter!(SLOW_REQUESTS, "kind" => kind).increment(1);
+}
+
+/// Counts spans that the receiver has accepted.
+pub(crate) fn count_exported_spans(spans: u64) {
+    counter!(SPANS_EXPORTED).increment(spans);
+}
+
+/// Counts spans that were lost.
+pub(crate) fn count_dropped_spans(reason: &'static str, spans: u64) {
+    counter!(SPANS_DROPPED, "reason" => reason).increment(spans);
 }
 
 /// Counts a panic.

@@ -51,7 +51,7 @@ pub enum VaultToken {
 }
 
 /// Settings that must not be shown.
-pub(super) static SECRETS: [&Setting; 11] = [
+pub(super) static SECRETS: [&Setting; 13] = [
     &s::AUTH_ROOT_SECRET_KEY,
     &s::AUTH_SSO_CLIENT_SECRET,
     &s::AWS_SECRET_KEY,
@@ -63,6 +63,8 @@ pub(super) static SECRETS: [&Setting; 11] = [
     &s::VAULT_TOKEN,
     &s::EGRESS_PROXY,
     &s::EMERGENCY_WEBHOOK_URL,
+    &s::TRACING_ENDPOINT,
+    &s::TRACING_HEADERS,
 ];
 
 pub(super) fn read(reader: &mut Reader<'_>, aws: &AwsConfig) -> KeysConfig {

@@ -129,6 +129,7 @@ pub(super) fn resolve(mut layers: Layers, machine: &Machine) -> Result<(Config, 
         choices.iter().find(|choice| choice.setting.key == setting.key).map_or(setting.default, |choice| choice.text.as_str()).to_owned()
     });
     choices.sort_by_key(|choice| s::SETTINGS.iter().position(|setting| *setting == choice.setting));
+    choices.iter().for_each(|choice| config.redacted.push(choice.setting, &choice.text, &choice.origin));
     if layers.problems.is_empty() {
         return Ok((config, Effective { choices, warnings: layers.warnings }));
     }
@@ -191,6 +192,7 @@ fn read(reader: &mut Reader<'_>) -> Config {
             late_window: reader.read(&s::LIMITS_LATE_WINDOW, value::duration),
             out_of_order_window: reader.read(&s::LIMITS_OUT_OF_ORDER_WINDOW, value::duration),
         },
+        ingest: super::IngestConfig { batch_wait: reader.read(&s::INGEST_BATCH_WAIT, value::boolean) },
         query: read_query(reader),
         rules: super::rules::read(reader),
         scrape: super::scrape::read(reader),
@@ -208,6 +210,8 @@ fn read(reader: &mut Reader<'_>) -> Config {
         replacement: None,
         legacy: reader.read(&s::COMPAT_LEGACY, super::Legacy::parse),
         log: LogConfig { level: reader.read(&s::LOG_LEVEL, LogLevel::parse), format: reader.read(&s::LOG_FORMAT, LogFormat::parse) },
+        tracing: super::spans::read(reader),
+        redacted: super::RedactedSettings::default(),
         shared: SharedSettings::default(),
     }
 }

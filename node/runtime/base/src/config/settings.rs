@@ -220,6 +220,7 @@ settings! {
     COLD_QUERY_CONCURRENCY = May, "cold.query_concurrency", "cold.query-concurrency", "N", "4", "Maximum number of queries that read from the cold store at once on this node.";
     LIMITS_LATE_WINDOW = Should, "limits.late_window", "limits.late-window", "DURATION", "3h", "Default for new workspaces: maximum age of a sample that is the newest of its series. A longer out-of-order window takes precedence.";
     LIMITS_OUT_OF_ORDER_WINDOW = Should, "limits.out_of_order_window", "limits.out-of-order-window", "DURATION", "1h", "Default for new workspaces: maximum age of a sample that is not the newest of its series.";
+    INGEST_BATCH_WAIT = May, "ingest.batch_wait", "ingest.batch-wait", "BOOL", "true", "Delays small writes of concurrent senders, so that they share log entries, messages and syncs. Turn it off for the lowest write latency.";
     QUERY_TIMEOUT = May, "query.timeout", "query.timeout", "DURATION", "2m", "Maximum duration of a query, including its time in the queue.";
     QUERY_LOOKBACK_DELTA = Should, "query.lookback_delta", "query.lookback-delta", "DURATION", "5m", "Maximum age of the sample that an instant selector returns.";
     QUERY_MAX_CONCURRENCY = May, "query.max_concurrency", "query.max-concurrency", "N", "20", "Maximum number of queries that this node runs at once.";
@@ -257,6 +258,11 @@ settings! {
     COMPAT_LEGACY = Should, "compat.legacy", "compat.legacy", "A,B,C", "", "Comma-separated behavior of feature level 8 to keep: alerts-without-external-labels, credentials-403, empty-rules-404, redirects-as-delivered, series-memory-503. Should be the same on all nodes.";
     LOG_LEVEL = May, "log.level", "log.level", "LEVEL", "info", "Minimum log level: debug, info, warn or error.";
     LOG_FORMAT = May, "log.format", "log.format", "FORMAT", "logfmt", "Log format: logfmt or json.";
+    LOG_SLOW_REQUESTS = May, "log.slow_requests", "log.slow-requests", "DURATION", "5s", "Duration from which a write, a query or a rule evaluation is logged with the times of its stages. 0 disables this.";
+    TRACING_ENDPOINT = May, "tracing.endpoint", "tracing.endpoint", "URL", "", "OTLP/HTTP receiver of spans, with or without /v1/traces. Default: no export.";
+    TRACING_HEADERS = May, "tracing.headers", "tracing.headers", "A,B,C", "", "Comma-separated headers for the receiver, as NAME=VALUE with percent-encoded values. Prefer the environment, because other processes can read flags.";
+    TRACING_CA_FILE = May, "tracing.ca_file", "tracing.ca-file", "PATH", "", "PEM file with the CAs that verify the receiver. Default: the system's CAs.";
+    TRACING_SAMPLE_RATIO = May, "tracing.sample_ratio", "tracing.sample-ratio", "RATIO", "0.01", "Fraction of the requests without a traceparent header whose spans are exported. Slow requests are always exported.";
 }
 
 /// Finds a setting by its path in the file.

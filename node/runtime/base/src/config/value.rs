@@ -193,6 +193,18 @@ pub enum ValueError {
         /// The text.
         text: String,
     },
+    /// Not the URL of an OTLP receiver. The text is not shown because it may contain credentials.
+    #[error("expected an http or https URL without a user or a query; credentials belong in tracing.headers")]
+    TracingEndpoint,
+    /// Not HTTP headers. The text is not shown because it may contain credentials.
+    #[error("expected comma-separated headers as NAME=VALUE")]
+    Headers,
+    /// Not a fraction.
+    #[error("{text:?} is not a number from 0 to 1")]
+    Ratio {
+        /// The text.
+        text: String,
+    },
     /// An empty path.
     #[error("is empty")]
     Empty,

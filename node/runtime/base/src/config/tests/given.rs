@@ -108,4 +108,10 @@ pub(super) const GIVEN: &[(&str, &str)] = &[
     ("compat.legacy", "empty-rules-404"),
     ("log.level", "warn"),
     ("log.format", "json"),
+    ("log.slow_requests", "1s"),
+    ("ingest.batch_wait", "false"),
+    ("tracing.endpoint", "http://127.0.0.1:1"),
+    ("tracing.headers", "a=b"),
+    ("tracing.ca_file", "/ca.pem"),
+    ("tracing.sample_ratio", "0.5"),
 ];
