@@ -1,8 +1,12 @@
 #!/usr/bin/env python3
-"""Measures the costs that grow with the number of shards or requests, and not with the samples. All servers of a run work at once.
+"""Measures the costs that do not follow from the number of samples.
 
-shards   Clusters of three nodes with 1, 8 and 32 shards get 10,000 samples per second in requests of 2,000. Then the writes stop, and
-         they evaluate small recording rules in groups of ten. The CPU time of an idle cluster is subtracted from that of the rules.
+shards   Clusters of three nodes with 1, 8 and 32 shards get 100 requests of 500 samples per second from 12 connections. Then the writes
+         stop, and they evaluate small recording rules in groups of ten. The CPU time of an idle cluster is subtracted for those.
+late     VictoriaMetrics and one node store 130 samples of 61,300 series and restart. Then they get 40 of these samples again, and 40 that
+         lie between them.
+cache    A node without replicas routes all writes, with a series cache that holds all series and with one that holds about 39 %.
+idle     Three nodes get no requests.
 senders  VictoriaMetrics, one node and three nodes get one request of 50 samples per second from each of 500 connections.
 
 The exit code is 1 if a server cannot be run or falls behind.
@@ -11,12 +15,15 @@ The exit code is 1 if a server cannot be run or falls behind.
 import argparse
 import contextlib
 import json
+import os
+import signal
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 from growth import PROFILE, SERIES_PER_INSTANCE
-from launcher import BenchmarkError, Json, Process, Server, local_cluster, run_main, running, single_node
+from launcher import BenchmarkError, Json, Process, Server, free_address, local_cluster, read_proc, run_main, running, single_node
 from live import DELIVERED_MIN, sum_metric
 from rules import RULES_PER_GROUP, send
 from sidebyside import HERE
@@ -26,6 +33,11 @@ IDLE_S = 8
 # The samples of a series are one second apart and begin this long ago, so that the rules find them.
 HISTORY_S = 120
 STEPS_MAX = 3000
+WIDE_RATE = 50_000
+PROPOSALS = "flotilla_raft_propose_seconds_count"
+CPU = "CPU (µs per sample)"
+RATE = "Samples per second"
+VICTORIA_METRICS = json.loads((HERE / "servers.json").read_text())["victoria-metrics"]
 
 Figures = dict[str, dict[str, float]]
 
@@ -89,7 +101,7 @@ def measure_writes(args: argparse.Namespace, servers: dict[str, Server], connect
         time.sleep(args.warm_up)
         rates = measure(servers, args.seconds, samples, rate).items()
     return {
-        "CPU (µs per sample)": {name: each.cpu_seconds / each.count * 1e6 for name, each in rates},
+        CPU: {name: each.cpu_seconds / each.count * 1e6 for name, each in rates},
         "Written to disk (bytes per sample)": {name: each.written_bytes / each.count for name, each in rates},
     }
 
@@ -107,18 +119,100 @@ def measure_rules(args: argparse.Namespace, servers: dict[str, Server]) -> Figur
     return {"CPU of a small rule (ms)": {name: (each.cpu_seconds - idle[name].cpu_seconds) / each.count * 1e3 for name, each in rates}}
 
 
-def shards(args: argparse.Namespace) -> Figures:
-    specs = {
-        f"{count} shards": local_cluster(args.flotilla, 3, args.port + 6 * number, f"--cluster.initial-shards={count}", "--log.level=warn")
-        for number, count in enumerate((1, 8, 32))
+def write_all(args: argparse.Namespace, server: Server, settle_s: int = 0, **flags: int) -> dict[str, float]:
+    """Runs tsload to its end. The CPU time includes the `settle_s` seconds after that."""
+    command = [args.tsload, "write", f"--profile={PROFILE}", f"--url={server.spec['write']}"]
+    cpu_seconds = server.cpu_seconds()
+    written_bytes = server.written_bytes()
+    result = json.loads(subprocess.check_output([*command, *(f"--{name}={value}" for name, value in flags.items())]))
+    time.sleep(settle_s)
+    return {
+        CPU: (server.cpu_seconds() - cpu_seconds) / result["samples_acked"] * 1e6,
+        "Written to disk (bytes per sample)": (server.written_bytes() - written_bytes) / result["samples_acked"],
+        "Median latency (ms)": result["request_ms"]["p50"],
+        RATE: result["samples_per_s"],
     }
-    with all_running(specs) as servers:
-        return measure_writes(args, servers, connections=9, batch=2000, rate=10_000) | measure_rules(args, servers)
+
+
+def by_figure(columns: Figures) -> Figures:
+    return {figure: {name: column[figure] for name, column in columns.items()} for figure in next(iter(columns.values()))}
+
+
+def wide_writes(args: argparse.Namespace, server: Server) -> dict[str, float]:
+    # Each connection has four requests in a step, and a second has about two steps.
+    load = {"instances": 39, "connections": 12, "batch": 500, "interval": 1}
+    steps = 2 * args.seconds
+    start = int(time.time()) - 3 * steps
+    write_all(args, server, start=start - 2 * args.warm_up, steps=2 * args.warm_up, rate=WIDE_RATE, **load)
+    proposals = sum_metric(urls(server), PROPOSALS)
+    column = write_all(args, server, start=start, steps=steps, rate=WIDE_RATE, **load)
+    if column.pop(RATE) < WIDE_RATE * DELIVERED_MIN:
+        raise BenchmarkError("the cluster fell behind")
+    column["Entries per request"] = (sum_metric(urls(server), PROPOSALS) - proposals) / (steps * 4 * load["connections"])
+    column["Backlog (1,000 samples per second)"] = write_all(args, server, start=start + steps, steps=steps, **load)[RATE] / 1000
+    return column
+
+
+def shards(args: argparse.Namespace) -> Figures:
+    columns = {}
+    for count in args.shards:
+        name = f"{count} shards"
+        with running(name, local_cluster(args.flotilla, 3, args.port, f"--cluster.initial-shards={count}", "--log.level=warn")) as server:
+            columns[name] = wide_writes(args, server)
+            if args.rules:
+                columns[name] |= by_figure(measure_rules(args, {name: server}))[name]
+    return by_figure(columns)
+
+
+def late(args: argparse.Namespace) -> Figures:
+    columns = {}
+    for name, spec in {"VictoriaMetrics": VICTORIA_METRICS, "1 node": single_node(args.flotilla)}.items():
+        with running(name, spec) as server:
+            start = int(time.time()) - 2400
+            write_all(args, server, start=start, steps=130)
+            server.stop(signal.SIGTERM)
+            server.start()
+            # This fills the series caches again.
+            write_all(args, server, start=start + 130 * 15, steps=2)
+            columns[name] = {
+                f"{kind}: {CPU}": write_all(args, server, settle_s=5, start=start + shift_s, steps=40)[CPU]
+                for kind, shift_s in {"Repeated": 0, "Late": 907}.items()
+            }
+    return by_figure(columns)
+
+
+def cache(args: argparse.Namespace) -> Figures:
+    columns = {}
+    for name, memory in {"Full cache": "2GiB", "Small cache": "64MiB"}.items():
+        spec = single_node(args.flotilla, port=args.port)
+        web = free_address()
+        router = [args.flotilla, "serve", "--data={dir}/router", f"--web.listen-address={web}", f"--rpc.listen-address={free_address()}"]
+        spec["start"].append([*router, f"--join=127.0.0.1:{args.port + 1}", f"--storage.memory={memory}", "--log.level=warn"])
+        spec |= {"write": f"http://{web}/api/v1/write", "ready": f"{spec['ready']},http://{web}/-/ready"}
+        with running(name, spec) as server:
+            start = int(time.time()) - 600
+            write_all(args, server, instances=args.instances, start=start, steps=3)
+            cpu = write_all(args, server, instances=args.instances, start=start + 45, steps=12)[CPU]
+            cached = sum_metric(urls(server), "flotilla_ingest_known_series") / (args.instances * SERIES_PER_INSTANCE)
+            columns[name] = {CPU: cpu, "Cached series (%)": 100 * cached}
+    return by_figure(columns)
+
+
+def wake_ups(server: Server) -> float:
+    statuses = (read_proc(pid, f"task/{thread}/status") for pid in server.pids() for thread in os.listdir(f"/proc/{pid}/task"))
+    return sum(int(line.split()[1]) for status in statuses for line in status.splitlines() if line.startswith("voluntary_ctxt_switches"))
+
+
+def idle(args: argparse.Namespace) -> Figures:
+    with all_running({"3 nodes": local_cluster(args.flotilla, 3, args.port, "--log.level=warn")}) as servers:
+        time.sleep(args.warm_up)
+        rates = measure(servers, args.seconds, wake_ups, 0).items()
+    return by_figure({name: {"CPU (% of a core)": 100 * each.cpu_seconds, "Wake-ups per second": each.count} for name, each in rates})
 
 
 def senders(args: argparse.Namespace) -> Figures:
     specs = {
-        "VictoriaMetrics": json.loads((HERE / "servers.json").read_text())["victoria-metrics"],
+        "VictoriaMetrics": VICTORIA_METRICS,
         "1 node": single_node(args.flotilla),
         "3 nodes": local_cluster(args.flotilla, 3, args.port, "--log.level=warn"),
     }
@@ -136,14 +230,18 @@ def report(figures: Figures) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
-    add("what", choices=["shards", "senders"])
+    benchmarks = {benchmark.__name__: benchmark for benchmark in (shards, late, cache, idle, senders)}
+    add("what", choices=benchmarks)
+    add("--shards", type=int, nargs="+", default=[1, 8, 32], help="the numbers of shards to compare (default: %(default)s)")
+    add("--rules", action=argparse.BooleanOptionalAction, default=True, help="whether `shards` also measures rules")
+    add("--instances", type=int, default=1200, help="instances of 613 series, for `cache` (default: %(default)s)")
     add("--flotilla", default="flotilla", help="the binary (default: %(default)s)")
     add("--tsload", default="tsload", help="the load generator (default: %(default)s)")
     add("--warm-up", type=int, default=20, help="seconds before the measurement (default: %(default)s)")
     add("--seconds", type=int, default=30, help="length of each measurement (default: %(default)s)")
-    add("--port", type=int, default=19750, help="the first of 18 ports (default: %(default)s)")
+    add("--port", type=int, default=19750, help="the first of six ports (default: %(default)s)")
     args = parser.parse_args()
-    report(shards(args) if args.what == "shards" else senders(args))
+    report(benchmarks[args.what](args))
 
 
 if __name__ == "__main__":

@@ -86,6 +86,7 @@ fn run(args: &ServeArgs, config: Config, warnings: &[String], unchanged: Option<
         tracing::warn!(%error, "cannot set the allocator's options");
     }
     task::watch_panics();
+    base::ticks::align();
     allocator::return_freed_memory();
     let stop_on = if args.supervisor_pid.is_some() { StopOn::Terminate } else { StopOn::InterruptOrTerminate };
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {

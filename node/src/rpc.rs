@@ -135,6 +135,7 @@ impl NodeService {
 
 #[tonic::async_trait]
 impl NodeRpc for NodeService {
+    type WriteBatchStream = BoxStream<'static, Result<WriteReply, Status>>;
     type ReadStream = BoxStream<'static, Result<ReadFrame, Status>>;
     type ExecuteStream = BoxStream<'static, Result<ExecuteFrame, Status>>;
     type StreamMetaStream = BoxStream<'static, Result<MetaPiece, Status>>;
@@ -206,6 +207,14 @@ impl NodeRpc for NodeService {
         let request = request.into_inner();
         let _serving = self.node.limits().precedence().serve(&request.workspace);
         Ok(Response::new(ingest::route::serve(self.node.ingest(), request, left).await))
+    }
+
+    async fn write_batch(&self, request: Request<WriteRequest>) -> Result<Response<Self::WriteBatchStream>, Status> {
+        let left = self.admit(&request, |request| request.header.as_ref())?;
+        let mut replies = ingest::route::serve_each(Arc::clone(self.node.ingest()), request.into_inner(), left);
+        // The headers then share a packet with the first replies.
+        let first = replies.next().await;
+        Ok(Response::new(futures::stream::iter(first).chain(replies).map(Ok).boxed()))
     }
 
     async fn read(&self, request: Request<ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
@@ -356,6 +365,7 @@ const NOT_JOINED: &str = "this node has not joined a cluster";
 
 #[tonic::async_trait]
 impl NodeRpc for ProbeOnly {
+    type WriteBatchStream = BoxStream<'static, Result<WriteReply, Status>>;
     type ReadStream = BoxStream<'static, Result<ReadFrame, Status>>;
     type ExecuteStream = BoxStream<'static, Result<ExecuteFrame, Status>>;
     type StreamMetaStream = BoxStream<'static, Result<MetaPiece, Status>>;
@@ -390,6 +400,10 @@ impl NodeRpc for ProbeOnly {
     }
 
     async fn write(&self, _: Request<WriteRequest>) -> Result<Response<WriteReply>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn write_batch(&self, _: Request<WriteRequest>) -> Result<Response<Self::WriteBatchStream>, Status> {
         Err(Status::unavailable(NOT_JOINED))
     }
 

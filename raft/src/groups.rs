@@ -148,7 +148,7 @@ impl Groups {
             inbox: Inbox::new(identity.clone(), Arc::clone(&registry), &config),
             barrier: Barrier::new(identity.clone(), Arc::clone(&registry), Arc::clone(&transport)),
             mux: Mux::new(transport),
-            epoch: Instant::now(),
+            epoch: crate::ticks::epoch(),
             opening: Mutex::default(),
             overhead: AtomicU64::new(0),
             lost: Mutex::default(),

@@ -40,6 +40,7 @@ pub mod snapshot;
 pub mod state_machine;
 #[cfg(any(test, feature = "test-util"))]
 pub mod testing;
+pub mod ticks;
 pub mod transport;
 mod types;
 

@@ -143,15 +143,16 @@ async fn answer(shared: Shared, route: &'static Route, Path(path): PathValues, r
     let headers = request.headers().clone();
     let is_http1 = request.version() < Version::HTTP_2;
     let is_write = matches!(route.endpoint, Endpoint::RemoteWrite | Endpoint::Otlp(_));
-    let pause = request.extensions().get::<Pause>().copied().filter(|_| is_write);
-    if let (Some(Pause(pause)), Some(node)) = (pause, shared.node.get())
+    let may_wait = is_write && shared.node.get().is_some_and(|node| node.cluster().config().ingest.batch_wait);
+    let pause = request.extensions().get::<Pause>().filter(|_| may_wait).map(|pause| pause.0);
+    if let (Some(pause), Some(node)) = (pause, shared.node.get())
         && let Some(start) = shared.alignment.start(pause, node.cluster().clock().now_ms())
     {
         tokio::time::sleep_until(start).await;
     }
     let mut response = match (shared.node.get(), shared.changes.and_then(|changes| missing_flag(changes, route, request.method()))) {
         (_, Some(flag)) => Refusal::Denied(format!("`flotilla prometheus` accepts this request only with {flag}")).into_response(),
-        (Some(node), None) => Box::pin(admit(node, route, &path, request)).await,
+        (Some(node), None) => ingest::route::after_pause(pause, Box::pin(admit(node, route, &path, request))).await,
         (None, None) if route.endpoint == Endpoint::Healthy => health::healthy(),
         (None, None) => health::service_unavailable(false, &shared.waiting.lock()),
     };

@@ -14,7 +14,6 @@ use raft::FatalError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::MissedTickBehavior;
 
 pub(crate) const PING: Duration = Duration::from_millis(500);
 const FETCH: Duration = Duration::from_millis(500);
@@ -27,8 +26,7 @@ const MEMORY_TIMEOUT: Duration = Duration::from_millis(400);
 /// whose nodes all moved could otherwise not agree on where they are.
 pub fn clocks(node: Arc<ClusterHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let mut rounds = tokio::time::interval(PING);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut rounds = base::ticks::interval(PING);
         let mut pingers = BTreeMap::<String, Pinger>::new();
         loop {
             rounds.tick().await;
@@ -125,8 +123,7 @@ fn refuse_old_image(node: &ClusterHandle, heard: u64) {
 /// rarely; but one that was removed is told by nobody, and goes on to know the leader it had.
 pub fn meta(node: Arc<ClusterHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let mut rounds = tokio::time::interval(FETCH);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut rounds = base::ticks::interval(FETCH);
         let mut is_told = false;
         for round in 0.. {
             rounds.tick().await;

@@ -49,8 +49,7 @@ impl<L: Leader> fmt::Debug for Parts<L> {
 pub async fn run_leaders<L: Leader>(parts: Parts<L>) {
     let parts = Arc::new(parts);
     let mut started: BTreeSet<(ReplicaId, u64)> = BTreeSet::new();
-    let mut rounds = tokio::time::interval(INTERVAL);
-    rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+    let mut rounds = base::ticks::interval(INTERVAL);
     loop {
         rounds.tick().await;
         let mut leading = BTreeSet::new();

@@ -69,6 +69,7 @@ impl Database {
         tasks.spawn("query log", query_log::run(Arc::clone(&self.query)));
         tasks.spawn("limits of series", series::run(Arc::clone(&self.limits)));
         tasks.spawn("series memory", limits::memory::run(Arc::clone(&self.limits)));
+        tasks.spawn("series cache", ingest::known::follow_heads(Arc::clone(&self.ingest)));
         tasks.spawn("usage", ledger::run(Arc::clone(&self.limits)));
         tasks.spawn("shard maps", scaler::run(Arc::clone(&self.placement)));
         tasks.spawn("age of keys", placement::keys::change::run(Arc::clone(&self.placement)));

@@ -3,7 +3,7 @@
 use crate::import::ImportRoom;
 use crate::known::KnownSeries;
 use crate::refusals::RecentRefusals;
-use crate::route::{Merger, SeriesIds};
+use crate::route::{SeriesIds, WriteBatcher};
 use crate::split::Splitters;
 use crate::write::OwnSample;
 use base::compute::Lane;
@@ -24,7 +24,7 @@ pub struct IngestHandle {
     writes: Lane,
     known: Arc<KnownSeries>,
     series_ids: SeriesIds,
-    merger: Merger,
+    batcher: Arc<WriteBatcher>,
     splitters: Arc<Splitters>,
     scrape: Mutex<OwnMetrics>,
     series_refusals: RecentRefusals,
@@ -42,7 +42,7 @@ impl IngestHandle {
             writes: Lane::for_writes(),
             known: Arc::new(KnownSeries::new(usize::try_from(shares.known_series).unwrap_or(usize::MAX))),
             series_ids: SeriesIds::default(),
-            merger: Merger::default(),
+            batcher: Arc::default(),
             splitters: Arc::default(),
             scrape: Mutex::default(),
             series_refusals: RecentRefusals::default(),
@@ -95,8 +95,8 @@ impl IngestHandle {
         &self.series_ids
     }
 
-    pub(crate) fn merger(&self) -> &Merger {
-        &self.merger
+    pub(crate) fn batcher(&self) -> &Arc<WriteBatcher> {
+        &self.batcher
     }
 
     /// Returns the metrics that this node collected last for the workspace `system`.

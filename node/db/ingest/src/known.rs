@@ -14,6 +14,10 @@
 //! the rules, so neither another workspace's labels are found nor those that were judged by others. Whether the shard still knows the series is the shard's business: one that does not asks for
 //! the labels.
 
+mod loan;
+
+pub use loan::follow_heads;
+
 use crate::admit::AdmitLimits;
 use crate::decode::{RawSeries, ReferringSeries, Samples, lone_sample};
 use crate::metrics;
@@ -33,8 +37,10 @@ const SECRET_BYTES: usize = 192;
 const BYTES_PER_SERIES: usize = size_of::<Entry>() + 4 + 12;
 /// Entries by which the list grows at least; it grows by an eighth, so that little of it is ever empty.
 const GROW_MIN: usize = 4096;
-/// Times that a full list may miss as many series as it holds before it counts as outdated and is emptied.
-const MISSES_PER_ENTRY: usize = 2;
+/// A full list is emptied after this many misses per entry, because a single live series keeps a whole [`RUN`].
+const MISSES_PER_ENTRY: u64 = 512;
+/// As [`ROUNDS`], for a full list. Its misses count as lookups.
+const ROUNDS_WHEN_FULL: u64 = 8;
 /// Entries that are forgotten together: those of one target stand together, and end with it.
 const RUN: usize = 64;
 /// How often series are found, on average, until those that were not found meanwhile count as ended: a quarter of an hour at a sample
@@ -177,6 +183,8 @@ pub struct KnownSeries {
     bytes_max: usize,
     /// The part of `bytes_max` that the cache of series IDs uses.
     lent_bytes: AtomicUsize,
+    /// What the pool `heads` adds to `bytes_max`.
+    borrowed_bytes: AtomicUsize,
     list: RwLock<List>,
 }
 
@@ -189,7 +197,7 @@ struct List {
     by_raw: HashTable<u32>,
     twins: Twins,
     /// Series that were not found since the list was full.
-    missed_when_full: usize,
+    missed_when_full: AtomicU64,
     /// Whether one of each [`RUN`] entries was found or learned since somebody looked last.
     in_use: Vec<AtomicBool>,
     /// Series found since then.
@@ -200,16 +208,17 @@ impl KnownSeries {
     /// Takes at most about `bytes_max` bytes, as series come.
     #[must_use]
     pub fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, lent_bytes: AtomicUsize::new(0), list: RwLock::default() }
+        Self { bytes_max, lent_bytes: AtomicUsize::new(0), borrowed_bytes: AtomicUsize::new(0), list: RwLock::default() }
     }
 
     /// Sets aside `bytes` in total for the cache of series IDs, if they are unused and at most half of the budget. Returns whether it did.
     pub(crate) fn lend(&self, bytes: usize) -> bool {
         let list = self.list.read();
-        let is_free = bytes <= (self.bytes_max / 2).min(self.bytes_max.saturating_sub(list.entries.len() * BYTES_PER_SERIES));
+        let is_free = bytes
+            <= (self.budget_bytes() / 2).min(self.bytes_max).min(self.budget_bytes().saturating_sub(list.entries.len() * BYTES_PER_SERIES));
         if is_free {
             self.lent_bytes.store(bytes, Ordering::Relaxed);
-            metrics::set_known_series(list.entries.len() as u64, (list.bytes() + bytes) as u64);
+            self.publish(&list);
         }
         is_free
     }
@@ -225,27 +234,62 @@ impl KnownSeries {
         if learned.is_empty() {
             return;
         }
+        let entries_max = self.entries_max();
+        if self.list.read().declines(learned.len(), entries_max) {
+            return;
+        }
         let mut list = self.list.write();
-        list.forget_ended();
-        let lent_bytes = self.lent_bytes.load(Ordering::Relaxed);
-        let entries_max = ((self.bytes_max - lent_bytes) / BYTES_PER_SERIES).min(u32::MAX as usize);
+        list.forget_ended(entries_max);
         for Learned { entry, .. } in learned {
             list.learn(*entry, twins, entries_max);
         }
-        metrics::set_known_series(list.entries.len() as u64, (list.bytes() + lent_bytes) as u64);
+        self.publish(&list);
+    }
+
+    /// Sets how much unused memory of the heads the cache may take, and frees what is beyond that.
+    pub(crate) fn set_loan(&self, bytes: usize) {
+        self.borrowed_bytes.store(bytes, Ordering::Relaxed);
+        let entries_max = self.entries_max();
+        // The tolerance keeps a slowly growing head from causing a rebuild each time. The heads have twice the loan free.
+        if self.list.read().entries.len() > entries_max + bytes / 2 / BYTES_PER_SERIES {
+            let mut list = self.list.write();
+            list.entries.truncate(entries_max);
+            list.rebuild();
+            self.publish(&list);
+        }
+    }
+
+    fn budget_bytes(&self) -> usize {
+        self.bytes_max.saturating_add(self.borrowed_bytes.load(Ordering::Relaxed))
+    }
+
+    fn entries_max(&self) -> usize {
+        ((self.budget_bytes() - self.lent_bytes.load(Ordering::Relaxed)) / BYTES_PER_SERIES).min(u32::MAX as usize)
+    }
+
+    fn publish(&self, list: &List) {
+        metrics::set_known_series(list.entries.len() as u64, (list.bytes() + self.lent_bytes.load(Ordering::Relaxed)) as u64);
     }
 }
 
 impl List {
-    fn learn(&mut self, mut entry: Entry, twins: &Twins, entries_max: usize) {
-        if self.entries.len() >= entries_max {
-            self.missed_when_full += 1;
-            if self.missed_when_full <= entries_max.saturating_mul(MISSES_PER_ENTRY) {
-                return;
-            }
-            *self = Self::default();
+    /// Counts misses, and returns whether the list is full and stays as it is. It then needs no exclusive lock.
+    fn declines(&self, misses: usize, entries_max: usize) -> bool {
+        if self.entries.len() < entries_max {
+            return false;
         }
-        if self.find(entry.raw).is_some() || entries_max == 0 {
+        self.missed_when_full.fetch_add(misses as u64, Ordering::Relaxed);
+        self.found.fetch_add(misses as u64, Ordering::Relaxed);
+        !self.is_sweep_due(entries_max)
+    }
+
+    fn is_sweep_due(&self, entries_max: usize) -> bool {
+        let rounds = if self.entries.len() < entries_max { ROUNDS } else { ROUNDS_WHEN_FULL };
+        self.found.load(Ordering::Relaxed) > rounds.saturating_mul(self.entries.len() as u64)
+    }
+
+    fn learn(&mut self, mut entry: Entry, twins: &Twins, entries_max: usize) {
+        if self.entries.len() >= entries_max || self.find(entry.raw).is_some() {
             return;
         }
         if let Some(twin) = twins.get(entry.twin) {
@@ -276,8 +320,11 @@ impl List {
 
     /// Forgets series that nobody writes any more, if they are many: where targets are replaced all the time the list would grow to its
     /// bound.
-    fn forget_ended(&mut self) {
-        if *self.found.get_mut() <= ROUNDS.saturating_mul(self.entries.len() as u64) {
+    fn forget_ended(&mut self, entries_max: usize) {
+        if *self.missed_when_full.get_mut() > MISSES_PER_ENTRY.saturating_mul(entries_max as u64) {
+            *self = Self::default();
+        }
+        if !self.is_sweep_due(entries_max) {
             return;
         }
         *self.found.get_mut() = 0;
@@ -287,6 +334,11 @@ impl List {
         }
         let mut runs = in_use.iter().flat_map(|is_in_use| [*is_in_use; RUN]);
         self.entries.retain(|_| runs.next().unwrap_or(true));
+        self.rebuild();
+    }
+
+    /// Rebuilds the tables after entries were removed.
+    fn rebuild(&mut self) {
         self.entries.shrink_to(self.entries.len() + (self.entries.len() / 8).max(GROW_MIN));
         self.successors = (1..=self.entries.len() as u32).map(AtomicU32::new).collect();
         self.in_use.truncate(self.entries.len().div_ceil(RUN));

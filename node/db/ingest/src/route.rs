@@ -1,17 +1,19 @@
 //! Sends each part of a write to the leader of its shard, and retries until it has a result or the deadline passes.
 
+mod batch;
 mod ids;
-mod merge;
 mod outcome;
 mod remote;
 
+pub(crate) use batch::WriteBatcher;
+pub use batch::after_pause;
 pub(crate) use ids::SeriesIds;
-pub(crate) use merge::Merger;
 pub use outcome::{PartOutcome, RouteError};
-pub use remote::serve;
+pub use remote::{serve, serve_each};
 
 use super::split::ShardWrite;
 use crate::{IngestHandle, metrics};
+use base::span::{self, StageSite};
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use model::backoff::Backoff;
@@ -21,7 +23,7 @@ use rand::RngExt;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::shard::runner::{Outcome, QueuedWrite};
+use storage::shard::runner::{Outcome, QueuedWrite, WriteReceipt};
 use storage::shard::twin::Twin;
 use tokio::time::Instant;
 use tsdb::verdict::PartVerdict;
@@ -55,6 +57,8 @@ struct Open {
     rows: Bytes,
     kind: Kind,
     twin: Option<Arc<Twin>>,
+    /// The pause of the sender, if the part may wait for a batch.
+    pause: Option<Duration>,
     /// Why the last attempt failed.
     error: RouteError,
 }
@@ -110,6 +114,7 @@ async fn send(
         rows: part.rows.clone(),
         kind,
         twin: part.twin.clone(),
+        pause: batch::pause_for(&part.rows),
         error: RouteError::NotSent,
     };
     let mut open: Vec<Open> = parts.iter().enumerate().map(open_part).collect();
@@ -210,8 +215,9 @@ async fn round(node: &IngestHandle, workspace: &str, open: Vec<Open>, attempt: u
         let Open { batch_id, generation, ref rows, ref twin, .. } = part;
         let (is_restore, is_scrape) = (part.kind == Kind::Restore, part.kind == Kind::Scrape);
         let of_shard = QueuedWrite { batch_id, generation, rows: rows.clone(), twin: twin.clone(), is_restore, is_scrape };
-        let outcome = write_local(node, part.shard, of_shard, part.kind.is_import(), left).await;
-        (part, outcome)
+        let receipt = write_local(node, part.shard, of_shard, part.kind.is_import(), part.pause, left).await;
+        record_stages(StageSite { node: node.cluster().store_id(), shard: part.shard }, receipt.queue_time, receipt.commit_time);
+        (part, receipt.outcome)
     }));
     let remote = join_all(remote.into_iter().map(|(store, parts)| remote::write(node, &meta, workspace, store, parts, left)));
     let (local, remote) = futures::join!(local, remote);
@@ -220,26 +226,42 @@ async fn round(node: &IngestHandle, workspace: &str, open: Vec<Open>, attempt: u
     done
 }
 
+/// Adds the leader's times to the span of the request. A part that was not queued, or an older leader, has none.
+fn record_stages(site: StageSite, queue_time: Duration, commit_time: Duration) {
+    if !(queue_time + commit_time).is_zero() {
+        span::record(site, &[("leader_queue", queue_time), ("commit", commit_time)]);
+    }
+}
+
 /// Writes a part, or an imported batch, through this node's own replica.
-fn write_local(node: &IngestHandle, shard: ShardId, part: QueuedWrite, is_import: bool, left: Duration) -> BoxFuture<'_, Outcome> {
+fn write_local(
+    node: &IngestHandle,
+    shard: ShardId,
+    part: QueuedWrite,
+    is_import: bool,
+    pause: Option<Duration>,
+    left: Duration,
+) -> BoxFuture<'_, WriteReceipt> {
     Box::pin(async move {
         let Some(local) = node.storage().shards().get(shard) else {
-            return Outcome::Unavailable(format!("shard {shard} has no replica on this node"));
+            return Outcome::Unavailable(format!("shard {shard} has no replica on this node")).into();
         };
         local.group.stir();
         let outcome = async {
             if is_import {
-                return storage::shard::import::submit(node.storage(), &local, part).await;
+                return storage::shard::import::submit(node.storage(), &local, part).await.into();
             }
             if let Err(error) = storage::shard::election::inherit(node.storage(), &local, &part).await {
-                return Outcome::Unavailable(error.to_string());
+                return Outcome::Unavailable(error.to_string()).into();
             }
             match limits::continuing::look_up(node.limits(), &local, &part).await {
-                Ok(lookup) => local.queue.write_with(part, lookup).await,
-                Err(error) => Outcome::Unavailable(error.to_string()),
+                Ok(lookup) => {
+                    local.queue.write_with(part, lookup, pause.and_then(|pause| node.batcher().wait(node.cluster(), pause))).await
+                }
+                Err(error) => Outcome::Unavailable(error.to_string()).into(),
             }
         };
         let outcome = tokio::time::timeout(left, node.cluster().while_heard(node.cluster().store_id(), outcome)).await;
-        outcome.ok().flatten().unwrap_or(Outcome::Unknown)
+        outcome.ok().flatten().unwrap_or(Outcome::Unknown.into())
     })
 }

@@ -24,7 +24,7 @@ use storage::metrics::set_series_memory_ratio;
 use storage::shard::LocalShard;
 use storage::shard::allowance::Measurement;
 use storage::shard::desk::MOVING_MS;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tsdb::shard::SeriesMemory;
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -76,8 +76,7 @@ fn total(parts: impl Iterator<Item = SeriesMemory>) -> SeriesMemory {
 /// Measures the replicas of this node twice a second, until dropped.
 pub fn run(node: Arc<LimitsHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let mut rounds = tokio::time::interval(INTERVAL);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut rounds = base::ticks::interval(INTERVAL);
         let mut published = BTreeSet::<String>::new();
         let (started, mut before_moves) = (Instant::now(), BTreeMap::new());
         loop {

@@ -17,7 +17,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::shard::desk::{ACTIVE_MS, MOVING_MS, first_version};
-use tokio::time::MissedTickBehavior;
 use tsdb::entry::{Budget, Budgets, LabelSetBudget};
 use tsdb::shard::{BudgetUse, HOT_METRICS_MAX};
 
@@ -199,8 +198,7 @@ impl Planner<'_> {
 /// Watches over the limits of series while this node leads the meta group, until dropped.
 pub fn run(node: Arc<LimitsHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let mut rounds = tokio::time::interval(ROUND);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut rounds = base::ticks::interval(ROUND);
         let mut watch = Watch::default();
         loop {
             rounds.tick().await;

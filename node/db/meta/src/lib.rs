@@ -287,6 +287,9 @@ pub const LEVEL_RULER: u32 = 8;
 /// The level from which rules wait for their samples after an outage, and nodes take over the work of an unavailable peer in new ways.
 pub const LEVEL_OUTAGES: u32 = 11;
 
+/// The level from which nodes answer the RPC `WriteBatch`.
+pub const LEVEL_WRITE_BATCH: u32 = 11;
+
 /// The level from which shards take `DropDayEarly` entries.
 pub const LEVEL_SIZE_RETENTION: u32 = 11;
 

@@ -64,7 +64,8 @@ pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
             let went_well = futures::future::join_all(due).await;
             if went_well.is_empty() {
                 // Each wait is followed by a pause, so that frequent changes of the meta state cause no busy loop.
-                let _ = tokio::time::timeout(ROUND - BUSY_ROUND, changes.changed()).await;
+                let wait = if meta.changes.is_empty() { SWEEP } else { ROUND - BUSY_ROUND };
+                let _ = tokio::time::timeout(wait, changes.changed()).await;
             }
             tokio::time::sleep(if went_well.contains(&false) { ROUND } else { BUSY_ROUND }).await;
         }

@@ -49,8 +49,7 @@ pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
         let mut led_since: Option<Instant> = None;
         let mut last_round = Instant::now();
         let mut zone_mistake = None;
-        let mut rounds = tokio::time::interval(ROUND);
-        rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+        let mut rounds = base::ticks::interval(ROUND);
         loop {
             tokio::select! {
                 biased;

@@ -22,7 +22,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::admin::{self, AdminError};
 use storage::shard::LocalShard;
-use tokio::time::MissedTickBehavior;
 use tsdb::shard::{FenceState, MapState};
 
 /// How often a node looks whether a shard that it leads lacks something.
@@ -121,8 +120,7 @@ pub fn next_step(workspace: &WorkspaceRecord, shard: u64, known: &MapState) -> O
 /// Carries out what concerns the shards that this node leads, until dropped.
 pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let mut rounds = tokio::time::interval(ROUND);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut rounds = base::ticks::interval(ROUND);
         loop {
             rounds.tick().await;
             let steps = node.storage().shards().all().into_iter().filter_map(|local| {

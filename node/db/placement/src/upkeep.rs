@@ -9,7 +9,7 @@ use model::{ShardId, StoreId};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
 const ROUND: Duration = Duration::from_secs(1);
 /// Time between two transfers of one shard's leadership.
@@ -23,8 +23,7 @@ const TRANSFERS_MAX: usize = 32;
 /// Brings leadership to where the meta group prefers it, and away from here while this node is not fit to lead. Runs until dropped.
 pub fn leadership(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let mut rounds = tokio::time::interval(ROUND);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut rounds = base::ticks::interval(ROUND);
         let mut transferred: HashMap<ShardId, Instant> = HashMap::new();
         let mut leads_since: HashMap<ShardId, Instant> = HashMap::new();
         // A transfer that fails leaves its group without a leader, and suggests an overloaded node.
@@ -112,8 +111,7 @@ pub fn give_away(node: &PlacementHandle) -> BoxFuture<'_, ()> {
 /// leadership. Runs until dropped.
 pub fn hibernation(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let mut rounds = tokio::time::interval(ROUND);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut rounds = base::ticks::interval(ROUND);
         let mut known: BTreeMap<StoreId, u64> = BTreeMap::new();
         let mut exclusion = Exclusion::default();
         loop {
@@ -132,8 +130,7 @@ pub fn hibernation(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
 /// Watches the free disk space until dropped.
 pub fn disk(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let mut rounds = tokio::time::interval(ROUND);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut rounds = base::ticks::interval(ROUND);
         loop {
             rounds.tick().await;
             let data = node.cluster().config().node.data.clone();

@@ -15,3 +15,5 @@ pub mod span;
 pub mod task;
 pub mod telemetry;
 pub mod tls;
+
+pub use raft::ticks;

@@ -109,8 +109,7 @@ async fn run(node: Arc<ScraperHandle>) {
     let has_files = config.has_files();
     let mut running: BTreeMap<String, Running> = BTreeMap::new();
     let mut assigning = None::<CancellationToken>;
-    let mut rounds = tokio::time::interval(ROUND);
-    rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+    let mut rounds = base::ticks::interval(ROUND);
     loop {
         let state = meta.newest();
         node.lists.remove_deleted(&node);

@@ -24,7 +24,7 @@ pub fn compare_with_cluster(node: Arc<ApiHandle>) -> BoxFuture<'static, ()> {
     check_own(&node, &changes.newest());
     Box::pin(async move {
         loop {
-            if tokio::time::timeout(ROUND, changes.changed()).await == Ok(false) {
+            if tokio::time::timeout_at(base::ticks::next(ROUND), changes.changed()).await == Ok(false) {
                 return;
             }
             check_own(&node, &changes.newest());

@@ -104,16 +104,31 @@ fn a_series_is_looked_at_as_a_whole_when_anything_but_samples_follows_its_labels
 }
 
 #[test]
-fn a_full_list_keeps_what_it_has_until_it_misses_more_than_it_holds() {
-    let (known, key) = (KnownSeries::new(10 * BYTES_PER_SERIES), Key::new(HASH_KEY, &limits(), 0));
-    let of = |range: std::ops::Range<u32>| body(range.map(|i| series(&format!("m{i}"), 1)).collect());
-    pass(&known, &key, &of(0..10));
-    assert_eq!(pass(&known, &key, &of(0..12)).iter().flatten().count(), 10);
-    assert_eq!(pass(&known, &key, &of(0..12)).iter().flatten().count(), 10, "not emptied for a few");
-    pass(&known, &key, &of(100..130));
-    let kept = known.list.read().entries.len();
-    assert!(kept <= 10, "{kept}");
-    assert_eq!(pass(&known, &key, &of(0..10)).iter().flatten().count(), 0, "outdated");
+fn a_full_cache_keeps_the_series_in_use_and_replaces_those_that_ended() {
+    let key = Key::new(HASH_KEY, &limits(), 0);
+    let of = |range: std::ops::Range<usize>| body(range.map(|i| series(&format!("m{i}"), 1)).collect());
+    for sent in (2 * RUN..14 * RUN).step_by(97) {
+        let known = KnownSeries::new(2 * RUN * BYTES_PER_SERIES);
+        let hits = |request: &[u8]| pass(&known, &key, request).iter().flatten().count();
+        let first = of(0..sent);
+        assert_eq!(hits(&first), 0);
+        assert!((0..20).all(|_| hits(&first) == 2 * RUN), "{sent} series");
+        let second = of(sent..2 * sent);
+        assert!((0..20).any(|_| hits(&second) == 2 * RUN), "{sent} series");
+    }
+}
+
+#[test]
+fn c16_borrowed_memory_is_used_and_given_back() {
+    let known = KnownSeries::new(10 * BYTES_PER_SERIES);
+    let key = Key::new(HASH_KEY, &limits(), 0);
+    let request = body((0..200).map(|i| series(&format!("m{i}"), 1)).collect());
+    for loan in [0, 100, 20, 150, 0] {
+        known.set_loan(loan * BYTES_PER_SERIES);
+        assert!(known.list.read().entries.len() <= 10 + loan);
+        pass(&known, &key, &request);
+        assert!(pass(&known, &key, &request).into_iter().flatten().eq(0..10 + loan as u128));
+    }
 }
 
 #[test]

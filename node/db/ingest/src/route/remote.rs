@@ -1,18 +1,22 @@
 //! Both ends of the RPC `Write`, which brings parts to the leader of their shard on another node.
 
-use super::{Kind, Open, write_local};
+use super::batch::BatchTarget;
+use super::{Kind, Open, record_stages, write_local};
 use crate::{IngestHandle, metrics};
+use base::span::StageSite;
 use bytes::Bytes;
 use cluster::peers::{header, message_bytes_max, request};
 use futures::future::{BoxFuture, join_all};
-use meta::{LEVEL_PACKED_ROWS, MetaState};
+use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt};
+use meta::{LEVEL_PACKED_ROWS, LEVEL_WRITE_BATCH, MetaState};
 use model::{ShardId, StoreId};
 use proto::node::write_part_reply::Outcome as Wire;
 use proto::node::{Twin as WireTwin, WritePart, WritePartReply, WriteReply, WriteRequest};
 use std::sync::Arc;
 use std::time::Duration;
-use storage::shard::runner::{Outcome, QueuedWrite};
+use storage::shard::runner::{Outcome, QueuedWrite, WriteReceipt};
 use storage::shard::twin::Twin;
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tsdb::rows::packed::{self, Unpacked};
 use tsdb::verdict::PartVerdict;
@@ -34,9 +38,9 @@ pub(super) async fn write(
         (to_wire(part, rows), unnamed)
     };
     let (sent, unnamed): (Vec<_>, Vec<_>) = parts.iter().map(pack).unzip();
-    // The RPC of another request has that request's deadline.
-    let merged = tokio::time::timeout_at(call.deadline, node.merger().send(store, sent, |parts| call.send(parts)));
-    let replies = match merged.await.unwrap_or(Err(Outcome::Unknown)) {
+    let plain_bytes = parts.iter().map(|part| part.rows.len()).sum();
+    let replies = tokio::time::timeout_at(call.deadline, call.send_or_join_batch(sent, plain_bytes));
+    let replies = match replies.await.unwrap_or(Err(Outcome::Unknown)) {
         Ok(replies) => replies,
         Err(outcome) => return parts.into_iter().map(|part| (part, outcome.clone())).collect(),
     };
@@ -48,6 +52,11 @@ pub(super) async fn write(
             again.push(part);
         } else {
             node.series_ids().learn(part.shard, &unnamed, &reply.series_ids, node.known());
+            if part.pause.is_some() {
+                node.batcher().note_report(part.shard, reply.is_batched);
+            }
+            let time = |micros: u32| Duration::from_micros(micros.into());
+            record_stages(StageSite { node: store, shard: part.shard }, time(reply.queue_us), time(reply.commit_us));
             done.push((part, outcome_of(&reply)));
         }
     }
@@ -72,6 +81,28 @@ struct Call<'a> {
 }
 
 impl Call<'_> {
+    /// As [`Self::send`], together with the parts of other requests if the leader would make them wait.
+    async fn send_or_join_batch(&self, parts: Vec<WritePart>, plain_bytes: usize) -> Result<Vec<WritePartReply>, Outcome> {
+        let cluster = self.node.cluster();
+        if self.may_relay || self.meta.level < LEVEL_WRITE_BATCH || cluster.is_stopping() {
+            return self.send(parts).await;
+        }
+        let shards: Vec<ShardId> = parts.iter().map(|part| ShardId(part.shard)).collect();
+        let target = BatchTarget { store: self.store, workspace: self.workspace.to_owned() };
+        let receivers = match self.node.batcher().join(cluster, target, parts, plain_bytes) {
+            Ok(receivers) => receivers,
+            Err(parts) => return self.send(parts).await,
+        };
+        let mut replies = Vec::with_capacity(shards.len());
+        for (shard, receiver) in shards.into_iter().zip(receivers) {
+            replies.push(receiver.await.unwrap_or_else(|_| {
+                self.node.storage().leaders().note(shard, None);
+                reply_of(Outcome::Unknown.into())
+            }));
+        }
+        Ok(replies)
+    }
+
     /// Returns one reply for each part, or the outcome of all.
     fn send(&self, parts: Vec<WritePart>) -> BoxFuture<'_, Result<Vec<WritePartReply>, Outcome>> {
         let Self { node, meta, workspace, store, deadline, may_relay } = *self;
@@ -106,6 +137,7 @@ fn to_wire(part: &Open, rows: Bytes) -> WritePart {
         is_import: part.kind.is_import(),
         is_restore: part.kind == Kind::Restore,
         is_scrape: part.kind == Kind::Scrape,
+        pause_ms: part.pause.map_or(0, |pause| u32::try_from(pause.as_millis()).unwrap_or(u32::MAX)),
         twin: part.twin.as_ref().map(|twin| WireTwin { cluster: twin.cluster.to_string(), replica: twin.replica.to_string() }),
     }
 }
@@ -113,39 +145,66 @@ fn to_wire(part: &Open, rows: Bytes) -> WritePart {
 /// Writes the parts that another node has sent through the local replicas, within `left`. Relays them if the request allows it.
 pub fn serve(node: &IngestHandle, request: WriteRequest, left: Duration) -> BoxFuture<'_, WriteReply> {
     Box::pin(async move {
-        let WriteRequest { workspace, parts, may_relay, .. } = request;
-        let (workspace, deadline) = (workspace.as_str(), Instant::now() + left);
-        // Packed parts may expand to what a request of plain parts can hold.
-        let mut bytes_left = message_bytes_max();
-        let write = |mut part: WritePart| {
-            let ids = unpack(node, &mut part, &mut bytes_left);
-            async move {
-                let Some(series_ids) = ids else {
-                    return WritePartReply { outcome: Wire::NeedsPlainRows.into(), ..WritePartReply::default() };
-                };
-                let copy = may_relay.then(|| part.clone());
-                let outcome = match (write_part(node, part, left).await, copy) {
-                    (Outcome::NotLeader(Some(store)), Some(part)) if store != node.cluster().store_id() => {
-                        let meta = node.cluster().meta().get();
-                        let call = Call { node, meta: &meta, workspace, store, deadline, may_relay: false };
-                        call.send(vec![part]).await.map_or_else(|outcome| outcome, |replies| outcome_of(&replies[0]))
-                    }
-                    (outcome, _) => outcome,
-                };
-                WritePartReply { series_ids, ..reply_of(outcome) }
-            }
-        };
-        WriteReply { parts: join_all(parts.into_iter().map(write).collect::<Vec<_>>()).await }
+        let relay_as = request.may_relay.then_some(request.workspace.as_str());
+        WriteReply { parts: join_all(start_parts(node, request.parts, relay_as, left)).await }
     })
 }
 
-async fn write_part(node: &IngestHandle, part: WritePart, left: Duration) -> Outcome {
-    let WritePart { shard, generation, batch_id, rows, is_import, is_restore, is_scrape, twin } = part;
+/// As [`serve`], but yields the replies as they become ready, and relays nothing.
+pub fn serve_each(node: Arc<IngestHandle>, request: WriteRequest, left: Duration) -> BoxStream<'static, WriteReply> {
+    let count = request.parts.len().max(1);
+    let (sender, mut receiver) = mpsc::channel(count);
+    let write = async move {
+        let _serving = node.limits().precedence().serve(&request.workspace);
+        let mut running = FuturesUnordered::from_iter(start_parts(&node, request.parts, None, left));
+        while let Some(reply) = running.next().await {
+            let _ = sender.try_send(reply);
+        }
+    };
+    let replies = stream::poll_fn(move |context| receiver.poll_recv(context)).ready_chunks(count).map(|parts| WriteReply { parts });
+    stream::select(stream::once(write).filter_map(|()| std::future::ready(None)), replies).boxed()
+}
+
+/// Unpacks the parts and returns their writes. `relay_as` is their workspace, if they may be passed on to another leader.
+fn start_parts<'a>(
+    node: &'a IngestHandle,
+    parts: Vec<WritePart>,
+    relay_as: Option<&'a str>,
+    left: Duration,
+) -> Vec<BoxFuture<'a, WritePartReply>> {
+    let deadline = Instant::now() + left;
+    // Packed parts may expand to what a request of plain parts can hold.
+    let mut bytes_left = message_bytes_max();
+    let mut writes: Vec<BoxFuture<'a, WritePartReply>> = Vec::with_capacity(parts.len());
+    for (position, mut part) in (0..).zip(parts) {
+        let ids = unpack(node, &mut part, &mut bytes_left);
+        writes.push(Box::pin(async move {
+            let Some(series_ids) = ids else {
+                return WritePartReply { outcome: Wire::NeedsPlainRows.into(), position, ..WritePartReply::default() };
+            };
+            let copy = relay_as.map(|workspace| (workspace, part.clone()));
+            let mut receipt = write_part(node, part, left).await;
+            if let Outcome::NotLeader(Some(store)) = receipt.outcome
+                && let Some((workspace, part)) = copy.filter(|_| store != node.cluster().store_id())
+            {
+                let meta = node.cluster().meta().get();
+                let call = Call { node, meta: &meta, workspace, store, deadline, may_relay: false };
+                receipt = call.send(vec![part]).await.map_or_else(|outcome| outcome, |replies| outcome_of(&replies[0])).into();
+            }
+            WritePartReply { series_ids, position, ..reply_of(receipt) }
+        }));
+    }
+    writes
+}
+
+async fn write_part(node: &IngestHandle, part: WritePart, left: Duration) -> WriteReceipt {
+    let WritePart { shard, generation, batch_id, rows, is_import, is_restore, is_scrape, twin, pause_ms } = part;
+    let pause = (pause_ms > 0).then(|| Duration::from_millis(pause_ms.into()));
     let Ok(batch_id) = <[u8; 16]>::try_from(batch_id.as_ref()).map(u128::from_le_bytes) else {
-        return Outcome::Unavailable("batch id is not 16 bytes".to_owned());
+        return Outcome::Unavailable("batch id is not 16 bytes".to_owned()).into();
     };
     let twin = twin.map(|twin| Arc::new(Twin { cluster: twin.cluster.into(), replica: twin.replica.into() }));
-    write_local(node, ShardId(shard), QueuedWrite { batch_id, generation, rows, twin, is_restore, is_scrape }, is_import, left).await
+    write_local(node, ShardId(shard), QueuedWrite { batch_id, generation, rows, twin, is_restore, is_scrape }, is_import, pause, left).await
 }
 
 /// Replaces packed rows with plain ones, and returns the series IDs for the reply. Returns `None` if that is not possible.
@@ -172,7 +231,7 @@ fn outcome_of(reply: &WritePartReply) -> Outcome {
     }
 }
 
-fn reply_of(outcome: Outcome) -> WritePartReply {
+fn reply_of(WriteReceipt { outcome, is_batched, queue_time, commit_time }: WriteReceipt) -> WritePartReply {
     let (outcome, verdict, leader_store) = match outcome {
         Outcome::Applied(verdict) => (Wire::Applied, verdict.encode(), 0),
         Outcome::NotLeader(leader) => (Wire::NotLeader, Bytes::new(), leader.map_or(0, |s| s.0)),
@@ -181,5 +240,14 @@ fn reply_of(outcome: Outcome) -> WritePartReply {
         Outcome::NeedsLabels => (Wire::NeedsLabels, Bytes::new(), 0),
         Outcome::Unknown => (Wire::Unknown, Bytes::new(), 0),
     };
-    WritePartReply { outcome: outcome.into(), verdict, leader_store, series_ids: Vec::new() }
+    let micros = |time: Duration| u32::try_from(time.as_micros()).unwrap_or(u32::MAX);
+    WritePartReply {
+        outcome: outcome.into(),
+        verdict,
+        leader_store,
+        is_batched,
+        queue_us: micros(queue_time),
+        commit_us: micros(commit_time),
+        ..WritePartReply::default()
+    }
 }

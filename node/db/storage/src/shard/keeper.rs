@@ -41,8 +41,7 @@ const STOP_BUDGET: Duration = Duration::from_secs(5);
 /// Watches all replicas until dropped.
 pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let mut rounds = tokio::time::interval(ROUND);
-        rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+        let mut rounds = base::ticks::interval(ROUND);
         let (mut cpu, mut background_errors, mut shown) = (CpuShare::default(), 0, BTreeMap::new());
         let mut silences = BTreeMap::<ShardId, Silence>::new();
         loop {

@@ -1,15 +1,18 @@
 //! What a replica does while it leads: gathers parts of many requests into entries, stamps and proposes them, and keeps the shard's
 //! log supplied with its map, its limits and the time.
 //!
-//! No timer delays a proposal (`invariants.md` C16): with fewer than two own entries in flight the queue goes out at once, otherwise it
-//! gathers until one commits or a full entry is there. Imports have at most one entry in flight, proposed only while no live write waits.
+//! With fewer than two own entries in flight, the queue is proposed at once, unless all its parts wait for a batch (`invariants.md` C16).
+//! Otherwise it gathers until one commits or a full entry is there. Imports have at most one entry in flight, proposed only while no live
+//! write is due.
 
+mod batching;
 mod eviction;
 mod expiry;
 mod queue;
 mod settings;
 
-pub use queue::WriteQueue;
+pub use batching::{BatchClock, BatchWait};
+pub use queue::{WriteQueue, WriteReceipt};
 
 use super::allowance::Allowance;
 use super::desk;
@@ -22,7 +25,7 @@ use cluster::time::{ClusterTime, NoTime, Stamp};
 use cluster::view::{MetaView, Workspace};
 use eviction::EarlyEviction;
 use futures::StreamExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use futures::stream::FuturesUnordered;
 use meta::LEVEL_USAGE;
 use meta::clock::is_ahead;
@@ -159,12 +162,13 @@ impl Runner {
         let mut in_flight: FuturesUnordered<BoxFuture<'static, Completion>> = FuturesUnordered::new();
         // At most one entry of the shard's own. Meanwhile no parts are resolved: it may end series that they would name.
         let mut own: FuturesUnordered<BoxFuture<'static, bool>> = FuturesUnordered::new();
-        let mut upkeep = tokio::time::interval(UPKEEP);
-        upkeep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut upkeep = base::ticks::interval(UPKEEP);
         loop {
             let full = self.local.queue.waiting_bytes() >= ENTRY_BYTES_TARGET;
             let has_place = in_flight.len() < IN_FLIGHT_EAGER || (full && in_flight.len() < IN_FLIGHT_MAX);
-            let has_live = !self.local.queue.is_empty();
+            let has_parts = !self.local.queue.is_empty();
+            let held_until = self.local.queue.held_until();
+            let has_live = has_parts && held_until.is_none();
             let may_import = !has_live && import.is_empty() && !self.local.imports.is_empty();
             if own.is_empty() && ((has_place && has_live) || may_import) {
                 // A sender never retries a refused sample, so none is validated by settings that this node knows to be outdated.
@@ -200,7 +204,7 @@ impl Runner {
                         own.extend(self.propose_due());
                     }
                     if own.is_empty() && self.local.group.is_asleep() {
-                        upkeep.reset_after(UPKEEP_ASLEEP);
+                        upkeep.reset_at(base::ticks::next(UPKEEP) + (UPKEEP_ASLEEP - UPKEEP));
                     }
                 }
                 Some((entry, result)) = in_flight.next(), if !in_flight.is_empty() => self.complete(entry, result),
@@ -208,6 +212,7 @@ impl Runner {
                 // The other requests that are ready add their parts first.
                 () = self.local.queue.arrived() => tokio::task::yield_now().await,
                 () = self.local.imports.arrived() => {}
+                Some(()) = OptionFuture::from(held_until.map(tokio::time::sleep_until)) => {}
             }
         }
     }

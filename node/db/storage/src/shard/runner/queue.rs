@@ -1,10 +1,11 @@
 //! Parts that wait for the next entry of their shard.
 
+use super::batching::{BatchPolicy, BatchWait};
 use super::{Lookup, Outcome, QueuedWrite};
 use model::limits::{ENTRY_BYTES_TARGET, SHARD_PENDING_BYTES_MAX};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
@@ -12,11 +13,34 @@ use tokio::time::Instant;
 /// A part that waits longer turns newcomers away.
 const WAITING_MAX: Duration = Duration::from_secs(2);
 
+/// The fixed cost of an entry hardly matters from this size on.
+const BATCH_BYTES_MAX: usize = 512 << 10;
+
+/// The outcome of a part, and how it came about.
+#[derive(Clone, Debug)]
+pub struct WriteReceipt {
+    /// What became of the part.
+    pub outcome: Outcome,
+    /// Whether the shard makes such parts wait for others.
+    pub is_batched: bool,
+    /// The time until its entry was built.
+    pub queue_time: Duration,
+    /// The time from then until it was applied.
+    pub commit_time: Duration,
+}
+
+impl From<Outcome> for WriteReceipt {
+    fn from(outcome: Outcome) -> Self {
+        Self { outcome, is_batched: false, queue_time: Duration::ZERO, commit_time: Duration::ZERO }
+    }
+}
+
 /// A part and who waits for its outcome.
 pub(super) struct Waiting {
     pub(super) part: QueuedWrite,
     pub(super) lookup: Option<Lookup>,
     since: Instant,
+    taken: Arc<OnceLock<Instant>>,
     pub(super) reply: oneshot::Sender<Outcome>,
 }
 
@@ -26,6 +50,8 @@ struct Queue {
     bytes: usize,
     closed: bool,
     sync_allowance: Duration,
+    policy: BatchPolicy,
+    held_until: Option<Instant>,
 }
 
 /// The queue before a shard's proposals; cheap to clone.
@@ -44,33 +70,59 @@ impl std::fmt::Debug for WriteQueue {
 impl WriteQueue {
     /// Puts a part into the queue and waits for its outcome. Dropping the future leaves the part in the queue.
     pub async fn write(&self, part: QueuedWrite) -> Outcome {
-        self.write_with(part, None).await
+        self.write_with(part, None, None).await.outcome
     }
 
-    /// As [`WriteQueue::write`], for a part whose series may have been looked up.
-    pub async fn write_with(&self, part: QueuedWrite, lookup: Option<Lookup>) -> Outcome {
+    /// As [`WriteQueue::write`], for a part whose series may have been looked up, and which may wait for others.
+    pub async fn write_with(&self, part: QueuedWrite, lookup: Option<Lookup>, wait: Option<BatchWait>) -> WriteReceipt {
         let (reply, outcome) = oneshot::channel();
-        {
-            let mut queue = self.queue.lock();
-            if queue.closed {
-                return Outcome::Unavailable("the replica is closing".to_owned());
-            }
-            // What waits so long already would only wait longer behind more.
-            if queue.parts.front().is_some_and(|first| first.since.elapsed() > WAITING_MAX + queue.sync_allowance) {
-                return Outcome::Overloaded;
-            }
-            // A part larger than the bound may stand alone.
-            if queue.bytes > 0 && queue.bytes + part.rows.len() > SHARD_PENDING_BYTES_MAX {
-                return Outcome::Overloaded;
-            }
-            queue.bytes += part.rows.len();
-            queue.parts.push_back(Waiting { part, lookup, since: Instant::now(), reply });
-        }
-        self.arrived.notify_one();
-        outcome.await.unwrap_or(Outcome::Unknown)
+        let since = Instant::now();
+        let taken = Arc::new(OnceLock::new());
+        let is_batched = match self.push(Waiting { part, lookup, since, taken: Arc::clone(&taken), reply }, wait) {
+            Ok(is_batched) => is_batched,
+            Err(outcome) => return (*outcome).into(),
+        };
+        let outcome = outcome.await.unwrap_or(Outcome::Unknown);
+        let now = Instant::now();
+        let taken = taken.get().copied().unwrap_or(now);
+        WriteReceipt { outcome, is_batched, queue_time: taken - since, commit_time: now - taken }
     }
 
-    /// Returns once a part has come since the last call.
+    /// Adds a part, and returns whether the shard batches parts like it.
+    fn push(&self, waiting: Waiting, wait: Option<BatchWait>) -> Result<bool, Box<Outcome>> {
+        let now = waiting.since;
+        let mut queue = self.queue.lock();
+        if queue.closed {
+            return Err(Outcome::Unavailable("the replica is closing".to_owned()).into());
+        }
+        let is_stuck = queue.parts.front().is_some_and(|first| now - first.since > WAITING_MAX + queue.sync_allowance);
+        // A part larger than the bound may stand alone.
+        let is_full = queue.bytes > 0 && queue.bytes + waiting.part.rows.len() > SHARD_PENDING_BYTES_MAX;
+        if is_stuck || is_full {
+            return Err(Outcome::Overloaded.into());
+        }
+        let was_empty = queue.parts.is_empty();
+        queue.bytes += waiting.part.rows.len();
+        queue.parts.push_back(waiting);
+        let until = wait.filter(|wait| queue.policy.arrive(now, wait.pause)).map(|wait| wait.until);
+        if until.is_none() || queue.bytes >= BATCH_BYTES_MAX {
+            queue.held_until = None;
+        } else if was_empty {
+            queue.held_until = until;
+        } else {
+            return Ok(true);
+        }
+        drop(queue);
+        self.arrived.notify_one();
+        Ok(until.is_some())
+    }
+
+    /// Returns until when the parts wait for more, if that time has not come yet.
+    pub(super) fn held_until(&self) -> Option<Instant> {
+        self.queue.lock().held_until.filter(|until| *until > Instant::now())
+    }
+
+    /// Returns once a part has come that may change the time of the next entry.
     pub(super) async fn arrived(&self) {
         self.arrived.notified().await;
     }
@@ -93,14 +145,19 @@ impl WriteQueue {
         let mut queue = self.queue.lock();
         let mut taken = Vec::new();
         let mut bytes = 0;
+        let now = Instant::now();
         while let Some(next) = queue.parts.front() {
             if !taken.is_empty() && bytes + next.part.rows.len() > ENTRY_BYTES_TARGET * 2 {
                 break;
             }
             bytes += next.part.rows.len();
+            let _ = next.taken.set(now);
             taken.extend(queue.parts.pop_front());
         }
         queue.bytes -= bytes;
+        if queue.held_until.take().is_some() {
+            queue.policy.end_wait(now, taken.len());
+        }
         taken
     }
 
@@ -108,6 +165,7 @@ impl WriteQueue {
     pub(super) fn take_one(&self) -> Option<Waiting> {
         let mut queue = self.queue.lock();
         let first = queue.parts.pop_front()?;
+        let _ = first.taken.set(Instant::now());
         queue.bytes -= first.part.rows.len();
         Some(first)
     }
@@ -155,12 +213,28 @@ mod tests {
 
         let (reply, still) = oneshot::channel();
         let since = Instant::now().checked_sub(WAITING_MAX * 2).unwrap();
-        queue.queue.lock().parts.push_back(Waiting { part: part(0), lookup: None, since, reply });
+        queue.queue.lock().parts.push_back(Waiting { part: part(0), lookup: None, since, taken: Arc::default(), reply });
         assert_eq!(queue.write(part(1)).await, Outcome::Overloaded);
         queue.close();
         queue.refuse_all(&Outcome::Overloaded);
         assert_eq!(still.await.unwrap(), Outcome::Overloaded);
         assert!(matches!(queue.write(part(1)).await, Outcome::Unavailable(_)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn c16_a_write_that_may_not_wait_and_a_full_batch_end_the_wait() {
+        let queue = WriteQueue::default();
+        let until = Instant::now() + WAITING_MAX;
+        let wait = Some(BatchWait { pause: WAITING_MAX, until });
+        let write = |bytes, wait| {
+            assert!(queue.write_with(part(bytes), None, wait).now_or_never().is_none());
+            queue.held_until()
+        };
+        assert!((0..10).all(|_| write(1, wait).is_none()), "the first write of a quiet shard takes the others along");
+        for (bytes, last) in [(1, None), (BATCH_BYTES_MAX, wait)] {
+            queue.take();
+            assert_eq!([write(1, wait), write(1, wait), write(bytes, last), write(1, wait)], [Some(until), Some(until), None, None]);
+        }
     }
 
     /// A sender that is back with another part the moment it is answered.

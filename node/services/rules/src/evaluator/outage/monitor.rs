@@ -105,7 +105,7 @@ pub fn run_monitor(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         loop {
             node.write_monitor.0.lock().observe(&node);
-            tokio::time::sleep(model::time::duration(ROUND_MS)).await;
+            tokio::time::sleep_until(base::ticks::next(model::time::duration(ROUND_MS))).await;
         }
     })
 }

@@ -1,0 +1,16 @@
+//! Lends unused memory of the pool `heads` to the series cache.
+
+use crate::IngestHandle;
+use base::ticks;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Lets the cache use half of what the heads leave free, so that they can grow before it shrinks. Runs until dropped.
+pub async fn follow_heads(node: Arc<IngestHandle>) {
+    let mut rounds = ticks::interval(Duration::from_secs(1));
+    loop {
+        rounds.tick().await;
+        let free_bytes = node.storage().head_room().left_bytes().min(node.cluster().shares().heads);
+        node.known().set_loan(usize::try_from(free_bytes / 2).unwrap_or(0));
+    }
+}
