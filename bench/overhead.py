@@ -187,7 +187,7 @@ def cache(args: argparse.Namespace) -> Figures:
         spec = single_node(args.flotilla, port=args.port)
         web = free_address()
         router = [args.flotilla, "serve", "--data={dir}/router", f"--web.listen-address={web}", f"--rpc.listen-address={free_address()}"]
-        spec["start"].append([*router, f"--join=127.0.0.1:{args.port + 1}", f"--storage.memory={memory}", "--log.level=warn"])
+        spec["start"].append([*router, f"--initial-nodes=127.0.0.1:{args.port + 1}", f"--storage.memory={memory}", "--log.level=warn"])
         spec |= {"write": f"http://{web}/api/v1/write", "ready": f"{spec['ready']},http://{web}/-/ready"}
         with running(name, spec) as server:
             start = int(time.time()) - 600
@@ -234,7 +234,7 @@ def main() -> None:
     add("what", choices=benchmarks)
     add("--shards", type=int, nargs="+", default=[1, 8, 32], help="the numbers of shards to compare (default: %(default)s)")
     add("--rules", action=argparse.BooleanOptionalAction, default=True, help="whether `shards` also measures rules")
-    add("--instances", type=int, default=1200, help="instances of 613 series, for `cache` (default: %(default)s)")
+    add("--instances", type=int, default=1180, help="instances of 613 series, for `cache` (default: %(default)s)")
     add("--flotilla", default="flotilla", help="the binary (default: %(default)s)")
     add("--tsload", default="tsload", help="the load generator (default: %(default)s)")
     add("--warm-up", type=int, default=20, help="seconds before the measurement (default: %(default)s)")

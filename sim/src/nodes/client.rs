@@ -29,6 +29,8 @@ pub(super) enum Ask {
     Operate(&'static str, String, String),
     /// A request of a scenario.
     Raw(Request),
+    /// The same, on a connection that has been idle for this long.
+    AfterPause(Duration, Request),
 }
 
 /// What came of it; 0 as status of what had no answer.
@@ -57,7 +59,11 @@ impl Clients {
             let clients = Arc::clone(&self);
             tokio::spawn(async move {
                 let request = request(clients.seed, &ask);
-                let sent = tokio::time::timeout(PATIENCE, http::send(&host_of(store), HTTP_PORT, &request)).await;
+                let host = host_of(store);
+                let sent = match ask {
+                    Ask::AfterPause(pause, _) => tokio::time::timeout(PATIENCE, http::send_after(pause, &host, HTTP_PORT, &request)).await,
+                    _ => tokio::time::timeout(PATIENCE, http::send(&host, HTTP_PORT, &request)).await,
+                };
                 let (status, body) = match sent {
                     Ok(Ok(answer)) => answer,
                     Ok(Err(error)) => (0, error.to_string().into_bytes()),
@@ -72,7 +78,7 @@ impl Clients {
 
 fn request(seed: u64, ask: &Ask) -> Request {
     match ask {
-        Ask::Raw(request) => request.clone(),
+        Ask::Raw(request) | Ask::AfterPause(_, request) => request.clone(),
         Ask::Write(samples) => remote_write("/api/v1/write", &wire::series_of(seed, samples)),
         Ask::Import(samples) => import(&wire::series_of(seed, samples)),
         Ask::Points => query(&format!("{METRIC}[4d]")),

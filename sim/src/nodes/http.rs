@@ -1,6 +1,7 @@
 //! The least HTTP/1.1 client there can be: one request, one connection.
 
 use std::io;
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use turmoil::net::TcpStream;
 
@@ -18,7 +19,20 @@ pub(super) struct Request {
 /// # Errors
 /// The connection broke, or what came is no answer.
 pub(super) async fn send(host: &str, port: u16, request: &Request) -> io::Result<(u16, Vec<u8>)> {
+    send_on(TcpStream::connect((host, port)).await?, host, request).await
+}
+
+/// As [`send`], on a connection that has been idle for `pause` since an earlier request.
+pub(super) async fn send_after(pause: Duration, host: &str, port: u16, request: &Request) -> io::Result<(u16, Vec<u8>)> {
     let mut stream = TcpStream::connect((host, port)).await?;
+    stream.write_all(format!("GET /-/healthy HTTP/1.1\r\nhost: {host}\r\n\r\n").as_bytes()).await?;
+    let mut answer = Vec::new();
+    while parse(&answer).is_none() && stream.read_buf(&mut answer).await? > 0 {}
+    tokio::time::sleep(pause).await;
+    send_on(stream, host, request).await
+}
+
+async fn send_on(mut stream: TcpStream, host: &str, request: &Request) -> io::Result<(u16, Vec<u8>)> {
     let mut head = format!(
         "{} {} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\ncontent-length: {}\r\n",
         request.method,

@@ -4,6 +4,7 @@
 mod agreement;
 mod alertmanager;
 mod availability;
+mod batching;
 mod cold;
 mod copies;
 mod cost_plans;

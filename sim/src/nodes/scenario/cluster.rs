@@ -228,8 +228,12 @@ impl Cluster {
 
     /// Sends a request from the clients' host, whose links are never cut.
     pub(super) async fn exchange(&self, host: StoreId, request: Request) -> Response {
+        self.ask(host, Ask::Raw(request)).await
+    }
+
+    pub(super) async fn ask(&self, host: StoreId, ask: Ask) -> Response {
         let number = self.requests_count.replace(self.requests_count.get() + 1);
-        self.jobs.try_send((number, host, Ask::Raw(request))).expect("the queue of requests has space");
+        self.jobs.try_send((number, host, ask)).expect("the queue of requests has space");
         let answer = every_tick(|| {
             let mut answers = self.clients.answers.lock();
             let position = answers.iter().position(|answer| answer.number == number)?;

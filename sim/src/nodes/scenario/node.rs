@@ -5,7 +5,7 @@ use super::image::Image;
 use crate::disk::LogDisk;
 use crate::faults::Cluster as _;
 use crate::network::host_of;
-use crate::nodes::client::{encoded, import, remote_write};
+use crate::nodes::client::{Ask, encoded, import, remote_write};
 use crate::nodes::filter::{self, Filter};
 use crate::nodes::http::Request;
 use crate::nodes::store::Store;
@@ -214,6 +214,11 @@ impl Node<'_> {
     /// Sends one remote write request.
     pub async fn write(self, workspace: &str, series: &[Series]) -> Response {
         self.cluster.exchange(self.host, remote_write(&format!("/workspaces/{workspace}/api/v1/remote_write"), series)).await
+    }
+
+    /// Writes to the default workspace on a connection that has been idle for `pause`.
+    pub async fn write_after(self, pause: Duration, series: &[Series]) -> Response {
+        self.cluster.ask(self.host, Ask::AfterPause(pause, remote_write("/api/v1/write", series))).await
     }
 
     /// Sends one import into the default workspace.
