@@ -12,6 +12,8 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// The largest freed block that a thread keeps in its own cache.
 const THREAD_CACHED_BYTES_MAX: usize = 4096;
+/// The heap profile records one stack for every 2 to the power of this many allocated bytes.
+const HEAP_SAMPLE_BYTES_LOG2: u32 = 21;
 /// How long freed memory stays with the process.
 const DECAY_MS: isize = 1000;
 
@@ -25,7 +27,9 @@ pub(crate) fn restart_with_options() -> std::io::Result<()> {
     // One arena per processor instead of four, because free memory in one arena cannot serve another.
     let arenas = std::thread::available_parallelism().map_or(1, NonZero::get).max(2);
     // Without `cache_oblivious`, a large block gets no extra page.
-    let options = format!("narenas:{arenas},tcache_max:{THREAD_CACHED_BYTES_MAX},cache_oblivious:false");
+    let options = format!(
+        "narenas:{arenas},tcache_max:{THREAD_CACHED_BYTES_MAX},cache_oblivious:false,prof:true,lg_prof_sample:{HEAP_SAMPLE_BYTES_LOG2}"
+    );
     let program = std::env::current_exe()?;
     let mut arguments = std::env::args_os();
     let name = arguments.next().unwrap_or_else(|| program.clone().into_os_string());

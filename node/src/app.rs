@@ -8,6 +8,7 @@ use crate::rpc::{NodeService, ProbeOnly, probe_reply};
 use crate::services::Services;
 use crate::{metrics, recover};
 use api::access;
+use api::admin::profiles::Sampler;
 use api::replacement::basic_auth;
 use api::server::router::{self, Shared};
 use api::server::serve::{Drained, ServeLimits, serve};
@@ -15,6 +16,7 @@ use api::{ApiHandle, ApiParts};
 use base::config::{Address, Config, Replacement};
 use base::host::{Host, Listen, System};
 use base::signals::{StopOn, StopSignals};
+use base::span::SpanExporter;
 use base::task::essential;
 use base::tls::{Tls, TlsError};
 use base::{connections, data_directory};
@@ -89,6 +91,9 @@ pub enum AppError {
         /// What is wrong.
         source: basic_auth::UsersError,
     },
+    /// The client that exports spans.
+    #[error("--tracing.ca-file: {0}")]
+    SpanExporter(base::client::ClientError),
     /// The database.
     #[error(transparent)]
     Database(#[from] database::OpenError),
@@ -101,22 +106,23 @@ pub enum AppError {
 ///
 /// # Errors
 /// See [`AppError`].
-pub fn run(config: Config, stop_on: StopOn) -> BoxFuture<'static, Result<(), AppError>> {
+pub fn run(config: Config, stop_on: StopOn, sampler: Option<Box<dyn Sampler>>) -> BoxFuture<'static, Result<(), AppError>> {
     let data = config.node.data.clone();
     // RocksDB reports its errors only as text.
     let explain = move |error: AppError| {
         let denial = error.to_string().contains("Permission denied").then(|| data_directory::find_denial(&data));
         denial.flatten().map_or(error, AppError::Denied)
     };
-    Box::pin(run_until_signal(config, stop_on).map_err(explain))
+    Box::pin(run_until_signal(config, stop_on, sampler).map_err(explain))
 }
 
-fn run_until_signal(config: Config, stop_on: StopOn) -> BoxFuture<'static, Result<(), AppError>> {
+fn run_until_signal(config: Config, stop_on: StopOn, sampler: Option<Box<dyn Sampler>>) -> BoxFuture<'static, Result<(), AppError>> {
     Box::pin(async move {
         let io_error = |what| move |source| AppError::Io { what, source };
         let mut signals = StopSignals::listen(stop_on).map_err(io_error("signal handlers"))?;
         let hangups = signals.reload_on_hangup().map_err(io_error("signal handlers"))?;
         let exposition = metrics::install();
+        let exporter = SpanExporter::new(&config).map_err(AppError::SpanExporter)?;
         connections::raise_descriptor_limit();
         conditions::log_at_start(&config);
         // Before anything is written: a wrong key leaves the directory as it is.
@@ -133,6 +139,12 @@ fn run_until_signal(config: Config, stop_on: StopOn) -> BoxFuture<'static, Resul
                 return Ok(());
             }
         };
+        if let Some(sampler) = sampler {
+            started.node.profiles().install(sampler);
+        }
+        if let Some(exporter) = exporter {
+            started.node.cluster().tasks().spawn("span export", exporter.run(Arc::clone(started.node.cluster().tracer())));
+        }
         started.node.cluster().tasks().spawn("reloads on SIGHUP", scraper::file::reload_on(Arc::clone(started.node.scraper()), hangups));
         if let Some(replacement) = started.node.cluster().config().replacement.clone() {
             started.node.cluster().tasks().spawn("history of Prometheus", replacement::run(Arc::clone(&started.node), shared, replacement));

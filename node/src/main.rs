@@ -15,6 +15,8 @@ use node::{app, recover};
 
 #[cfg(feature = "jemalloc")]
 mod allocator;
+#[cfg(feature = "jemalloc")]
+mod sampler;
 
 /// The system's allocator needs no configuration.
 #[cfg(not(feature = "jemalloc"))]
@@ -24,6 +26,14 @@ mod allocator {
     }
 
     pub(crate) fn return_freed_memory() {}
+}
+
+/// The quick build has no profilers.
+#[cfg(not(feature = "jemalloc"))]
+mod sampler {
+    pub(crate) fn for_directory(_: &std::path::Path) -> Option<Box<dyn api::admin::profiles::Sampler>> {
+        None
+    }
 }
 
 /// Exit code of a command line or configuration that cannot be used.
@@ -93,7 +103,8 @@ fn run(args: &ServeArgs, config: Config, warnings: &[String], unchanged: Option<
         Ok(runtime) => runtime,
         Err(error) => return fail(1, &error),
     };
-    match runtime.block_on(app::run(config, stop_on)) {
+    let sampler = sampler::for_directory(&config.node.data);
+    match runtime.block_on(app::run(config, stop_on, sampler)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(1, &error),
     }

@@ -16,7 +16,7 @@ use proto::node::{
     ProposeMetaRequest, ReadFrame, ReadRequest, RecentSeriesReply, RecentSeriesRequest, RecoveryReply, RecoveryRequest, RulesReply,
     RulesRequest, ScanReply, ScanRequest, UsageReply, UsageRequest, WriteReply, WriteRequest,
 };
-use proto::node::{CompleteUntilReply, CompleteUntilRequest};
+use proto::node::{CompleteUntilReply, CompleteUntilRequest, DiagnoseReply, DiagnoseRequest};
 use proto::node::{FetchContentReply, FetchContentRequest, MetaPiece};
 use proto::node::{ScrapeFilesReply, ScrapeFilesRequest, SettingsReply, SettingsRequest};
 use query::CancelOnDrop;
@@ -291,6 +291,14 @@ impl NodeRpc for NodeService {
         Ok(Response::new(scraper::file::answer(self.node.scraper(), request.get_ref().is_reload).await))
     }
 
+    async fn diagnose(&self, request: Request<DiagnoseRequest>) -> Result<Response<DiagnoseReply>, Status> {
+        self.admit(&request, |request| request.header.as_ref())?;
+        if request.get_ref().store_id != self.node.cluster().store_id().0 {
+            return Err(Status::failed_precondition("another node has its address"));
+        }
+        Ok(Response::new(api::admin::debug_api::serve(&self.node, request.get_ref()).await))
+    }
+
     async fn loads(&self, request: Request<LoadsRequest>) -> Result<Response<LoadsReply>, Status> {
         self.admit(&request, |request| request.header.as_ref())?;
         Ok(Response::new(loads::own(self.node.placement())))
@@ -436,6 +444,10 @@ impl NodeRpc for ProbeOnly {
     }
 
     async fn scrape_files(&self, _: Request<ScrapeFilesRequest>) -> Result<Response<ScrapeFilesReply>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn diagnose(&self, _: Request<DiagnoseRequest>) -> Result<Response<DiagnoseReply>, Status> {
         Err(Status::unavailable(NOT_JOINED))
     }
 

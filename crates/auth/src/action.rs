@@ -219,6 +219,8 @@ actions! {
     ChangeIdentities = "flotilla:ChangeIdentities", Any, Identity, None;
     /// Reads the audit log.
     ListAuditRecords = "flotilla:ListAuditRecords", Any, Identity, None;
+    /// Takes profiles, and reads the settings of nodes. A wildcard allows it only together with `flotilla:ChangeIdentities`.
+    ReadDiagnostics = "flotilla:ReadDiagnostics", Any, Identity, None;
     /// Lets scrapers reach the networks of a source. It has no route: creating or updating a scraper needs it too.
     UseScrapeSource = "flotilla:UseScrapeSource", ScrapeSource, Identity, None;
 

@@ -2,6 +2,7 @@
 
 use crate::access::{Gate, Recorder};
 use crate::admin::health::Monitor;
+use crate::admin::profiles::Profiles;
 use crate::prometheus::status::Build;
 use crate::replacement::ReplacementState;
 use cluster::ClusterHandle;
@@ -48,6 +49,7 @@ pub struct ApiHandle {
     gate: Gate,
     audit: Recorder,
     monitor: Monitor,
+    profiles: Profiles,
     replacement: ReplacementState,
     start_time_ms: i64,
 }
@@ -63,6 +65,7 @@ impl ApiHandle {
             gate,
             audit: Recorder::default(),
             monitor: Monitor::default(),
+            profiles: Profiles::default(),
             replacement: ReplacementState::default(),
             start_time_ms,
         }
@@ -150,6 +153,12 @@ impl ApiHandle {
     #[must_use]
     pub fn start_time_ms(&self) -> i64 {
         self.start_time_ms
+    }
+
+    /// The CPU and heap profiles.
+    #[must_use]
+    pub fn profiles(&self) -> &Profiles {
+        &self.profiles
     }
 
     /// Lets requests in.

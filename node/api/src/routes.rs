@@ -8,6 +8,7 @@ mod alertmanager;
 mod backup;
 mod ceilings;
 mod cold;
+mod debug;
 mod endpoint;
 mod forwarding;
 mod grants;
@@ -22,6 +23,7 @@ mod ruler;
 mod sign_in;
 mod ui;
 
+pub use debug::DebugEndpoint;
 pub use endpoint::{
     AlertmanagerEndpoint, BackupEndpoint, ClusterEndpoint, ColdEndpoint, Endpoint, ImportEndpoint, IngestRulesEndpoint, PrometheusEndpoint,
     ReadEndpoint, ReadersEndpoint, RecoveryEndpoint, RetentionEndpoint, RulerEndpoint, SignInEndpoint, Transport, UiEndpoint,
@@ -293,6 +295,7 @@ pub fn all() -> impl Iterator<Item = &'static Route> {
         .chain([&CREATE_WORKSPACE, &RELOAD, &WORKSPACE_BASE])
         .chain(&REPLACEMENT)
         .chain(&recovery::ROUTES)
+        .chain(debug::ROUTES.iter())
         .chain(&ceilings::ROUTES)
         .chain(&grants::ROUTES)
         .chain(&forwarding::ROUTES)

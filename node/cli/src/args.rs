@@ -258,6 +258,12 @@ pub enum CtlCommand {
     Apply(super::ctl::ApplyArgs),
     /// Wait until the cluster has its full redundancy, or until a node can be stopped.
     Wait(super::ctl::WaitArgs),
+    /// Collect information for a bug report.
+    Debug {
+        /// Which.
+        #[command(subcommand)]
+        command: super::ctl::DebugCommand,
+    },
     /// Run a step of the Helm chart inside a pod.
     Kubernetes(Box<super::ctl::KubernetesArgs>),
     /// Recover from the permanent loss of nodes that leaves Raft groups without a majority.

@@ -11,6 +11,7 @@ mod clone;
 mod cold;
 mod confirm;
 mod cost;
+mod debug;
 pub mod forward;
 mod health;
 mod ingest_rules;
@@ -38,6 +39,7 @@ pub use clone::CloneCommand;
 pub use cold::ColdArgs;
 pub use cost::dashboards::DashboardsArgs;
 pub use cost::{CostArgs, CostError};
+pub use debug::{BundleError, DebugCommand};
 pub use kubernetes::{KubernetesArgs, KubernetesError};
 pub use otlp::OtlpArgs;
 pub use query::QueryArgs;
@@ -89,6 +91,9 @@ pub enum CtlError {
     /// A cost plan was not applied or undone completely.
     #[error(transparent)]
     Cost(#[from] CostError),
+    /// A debug bundle was not written completely.
+    #[error(transparent)]
+    Bundle(#[from] BundleError),
     /// A concurrent change came between reading and replacing a resource.
     #[error("somebody else has changed it meanwhile, and their change was kept; run the command again")]
     Changed,
@@ -136,6 +141,7 @@ pub fn run(args: &CtlArgs, recover_data: RecoverData) -> Result<String, CtlError
         CtlCommand::Silence(command) => return runtime.block_on(silence::run(args, command)),
         CtlCommand::Backup(command) => return runtime.block_on(backup::run(args, command)),
         CtlCommand::Cold(command) => return runtime.block_on(cold::run(args, command)),
+        CtlCommand::Debug { command } => return runtime.block_on(debug::run(args, command)),
         CtlCommand::Forward(command) => return runtime.block_on(forward::run(args, command)),
         CtlCommand::Targets(command) => return runtime.block_on(targets::run(args, command)),
         CtlCommand::Cost(command) => return runtime.block_on(cost::run(args, command)),
@@ -279,6 +285,7 @@ fn request(command: &CtlCommand) -> (Method, String, Vec<(&'static str, String)>
         | CtlCommand::Wait(_)
         | CtlCommand::Backup(_)
         | CtlCommand::Cold(_)
+        | CtlCommand::Debug { .. }
         | CtlCommand::Forward(_)
         | CtlCommand::Alertmanager(_)
         | CtlCommand::Recover { .. }

@@ -12,7 +12,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("Queries and alerts", "query alerts silence rules alertmanager dashboards"),
     ("Ingestion", "targets ingest-rules otlp windows forward"),
     ("Workspaces", "workspace apply usage cost limits blocked-queries retention scale"),
-    ("Cluster", "status nodes shards operator wait drain remove move leader confirm-time"),
+    ("Cluster", "status nodes shards operator wait drain remove move leader confirm-time debug"),
     ("Backups and recovery", "backup cold recover clone confirm-original"),
     ("Keys and certificates", "rotate-key rewrap-key certs"),
     (OTHER_COMMANDS, ""),

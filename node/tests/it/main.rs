@@ -32,6 +32,7 @@ mod dashboards;
 mod definitions;
 mod dependencies;
 mod deploy;
+mod diagnosis;
 mod drain;
 mod exemplars;
 mod expiry;

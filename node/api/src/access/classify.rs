@@ -52,7 +52,7 @@ pub(crate) fn effect(endpoint: Endpoint, action: Action) -> Effect {
         E::OtlpSettings | E::ShowLimits | E::WorkspaceHealth | E::Ui(_) => Effect::None,
         E::AllQueries | E::CancelAnyQuery | E::ShowAccess | E::ChangeAccess | E::Sts | E::SignIn(_) | E::AuditRecords => Effect::None,
         E::Cluster(_) | E::ShardDigest | E::ShowBlockedQueries | E::PutBlockedQueries | E::CreateChosenWorkspace => Effect::None,
-        E::ReloadConfiguration | E::Quit | E::Snapshot | E::Cold(_) => Effect::None,
+        E::ReloadConfiguration | E::Quit | E::Snapshot | E::Cold(_) | E::Debug(_) => Effect::None,
         E::ShowCeilings | E::PutCeilings | E::Recovery(_) | E::Backup(_) | E::Ready | E::Healthy | E::Metrics => Effect::None,
     }
 }

@@ -102,8 +102,18 @@ impl Decider<'_> {
             if subject.action == Action::PutForwarding && verdict.is_allowed() {
                 verdict.denial = self.source_denial(workspace);
             }
+            if subject.action == Action::ReadDiagnostics && verdict.is_allowed() {
+                verdict.denial = self.diagnostics_denial(subject.as_ref());
+            }
         }
         verdict
+    }
+
+    /// A wildcard counts only for those who can grant themselves any action. `flotilla:Read*` would otherwise gain access with an upgrade.
+    fn diagnostics_denial(&self, subject: &Subject) -> Option<String> {
+        let is_administrator = |decider: &Decider<'_>| decider.authorise(subject, Action::ChangeIdentities, &subject.resource).is_allowed();
+        let is_allowed = self.is_named_or(subject, is_administrator);
+        (!is_allowed).then(|| format!("without {}, a policy must name {} in full", Action::ChangeIdentities, subject.action))
     }
 
     /// Adds the workspace to a subject that names a part of it only by an ARN.

@@ -232,6 +232,7 @@ fn is_kept(endpoint: Endpoint) -> bool {
             | E::Snapshot
             | E::PutBlockedQueries
             | E::Recovery(_)
+            | E::Debug(_)
             | E::Cluster(C::ScaleWorkspace | C::CancelScale | C::RotateKey | C::RewrapKey)
             | E::Cluster(C::ConfirmTime | C::DrainNode | C::RemoveNode | C::MoveShard | C::LeadShard | C::CancelOperator)
             | E::Cluster(C::TakeStopLease | C::WaitToStop)

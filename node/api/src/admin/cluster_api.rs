@@ -1,6 +1,6 @@
 //! `/cluster`: what the cluster consists of, and what operators ask of it. `flotilla ctl` shows the same.
 
-mod show;
+pub(super) mod show;
 
 use crate::ApiHandle;
 use crate::admin::health::is_former;
@@ -138,7 +138,7 @@ fn store_to_remove(node: &ApiHandle, meta: &MetaState, text: &str) -> Result<u64
 }
 
 /// A store by its id or by the name of its node. Of several with one name, the lost disks do not count.
-fn store_of(node: &ApiHandle, meta: &MetaState, text: &str) -> Result<u64, ApiError> {
+pub(super) fn store_of(node: &ApiHandle, meta: &MetaState, text: &str) -> Result<u64, ApiError> {
     let by_id = text.parse().ok().filter(|id| meta.stores.contains_key(id));
     let mut named: Vec<&StoreRecord> = meta.stores.values().filter(|store| store.report.name == text).collect();
     if named.len() > 1 {

@@ -58,6 +58,7 @@ pub async fn read_frames<E: From<BodyError>>(
     if announced.is_some_and(|n| n > limits.bytes as u64) {
         return Err(BodyError::TooLarge { limit: limits.bytes }.into());
     }
+    let _stage = base::span::stage("receive");
     match tokio::time::timeout(limits.time, collect(frames, limits.bytes, charge)).await {
         Ok(read) => read,
         Err(_) => Err(BodyError::Timeout { after: limits.time }.into()),

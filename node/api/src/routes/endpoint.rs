@@ -1,5 +1,6 @@
 //! What answers a route. Endpoints that share a handler have an enum of their own, which that handler matches exhaustively.
 
+use super::debug::DebugEndpoint;
 use super::forwarding::ForwardingEndpoint;
 use super::grants::GrantEndpoint;
 use super::operation::Operation;
@@ -39,6 +40,7 @@ pub enum Endpoint {
     Cold(ColdEndpoint),
     Cluster(ClusterEndpoint),
     ShardDigest,
+    Debug(DebugEndpoint),
     ReloadConfiguration,
     Quit,
     Snapshot,

@@ -1,7 +1,7 @@
 //! What the HTTP API reference and the OpenAPI document say about an endpoint, besides its path, methods and action.
 
 use super::{
-    BackupEndpoint as B, ClusterEndpoint as C, ColdEndpoint, Endpoint, IngestRulesEndpoint, Operation as O, PageEndpoint,
+    BackupEndpoint as B, ClusterEndpoint as C, ColdEndpoint, DebugEndpoint, Endpoint, IngestRulesEndpoint, Operation as O, PageEndpoint,
     PrometheusEndpoint, ReadEndpoint, RecoveryEndpoint, RulerEndpoint as R, Transport, UiEndpoint,
 };
 
@@ -49,6 +49,8 @@ impl Endpoint {
             Self::Cluster(C::RewrapKey) => "Takes `kmsKeyArn`.",
             Self::Recovery(RecoveryEndpoint::PlanRecovery) => "Takes `lost`, repeated.",
             Self::Recovery(RecoveryEndpoint::Recover) => "Takes `lost`, repeated, and `acceptLoss=true`.",
+            Self::Debug(DebugEndpoint::CpuProfile) => "Takes `node` and `seconds`.",
+            Self::Debug(_) => "Takes `node`.",
             Self::CreateChosenWorkspace => "Creates a workspace with this ID, from the body of `CreateWorkspace`.",
             Self::PutCeilings | Self::PutBlockedQueries | Self::Page(PageEndpoint::PutPage) => "Takes a JSON body.",
             Self::Cold(ColdEndpoint::VerifyColdDays) => "Takes `workspace` and `startedMs`.",

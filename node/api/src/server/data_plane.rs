@@ -206,6 +206,7 @@ async fn federation_of(node: &ApiHandle, granted: &Granted) -> Result<Federation
     let mut workspaces = Vec::with_capacity(granted.reads.len());
     for (id, reads) in &granted.reads {
         workspaces.push((workspace_of(node, id).await?, reads.clone()));
+        base::span::set_workspace(id);
     }
     Ok(Federation::new(workspaces))
 }

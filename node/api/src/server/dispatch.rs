@@ -67,6 +67,10 @@ pub(super) async fn dispatch(
         E::ShowCeilings | E::PutCeilings => {
             Box::pin(ceilings_api::answer(node, path.get("id").map(String::as_str), request)).await.into_response()
         }
+        E::Debug(endpoint) => {
+            let query = request.uri().query().unwrap_or("").to_owned();
+            Box::pin(admin::debug_api::answer(node, endpoint, query)).await
+        }
         E::ShardDigest => digest_api::answer(node, part("shard")).await.into_response(),
         E::ReloadConfiguration => Box::pin(admin::reload_api::reload(node)).await,
         E::Quit | E::Snapshot if node.cluster().config().replacement.is_none() => plain(StatusCode::NOT_FOUND, "404 page not found"),

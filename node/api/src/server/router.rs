@@ -7,7 +7,7 @@ use crate::access::{self, Refusal, Trail};
 use crate::http::asker::{OverTls, Pause};
 use crate::http::error::plain;
 use crate::http::{alias, encoding};
-use crate::routes::{self, Endpoint, Route};
+use crate::routes::{self, Endpoint, PrometheusEndpoint, ReadEndpoint, Route};
 use crate::{ApiHandle, health, metrics, otlp};
 use axum::Router;
 use axum::body::Body;
@@ -17,6 +17,8 @@ use axum::http::{HeaderValue, Method, Request, StatusCode, Version};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{MethodRouter, on, options};
 use base::config::{Changes, CorsOrigin, TlsMode};
+use base::span::{self, TraceParent};
+use futures::future::Either;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
@@ -73,7 +75,7 @@ type PathValues = Path<HashMap<String, String>>;
 pub fn build(shared: Shared) -> Router {
     let mut paths: BTreeMap<&'static str, MethodRouter<Shared>> = BTreeMap::new();
     for route in routes::all() {
-        let handler = move |State(shared): State<Shared>, path: PathValues, request: Request<Body>| answer(shared, route, path, request);
+        let handler = move |State(shared): State<Shared>, path: PathValues, request: Request<Body>| traced(shared, route, path, request);
         let methods = paths.remove(route.path).unwrap_or_default();
         paths.insert(route.path, methods.merge(on(route.methods, handler)));
     }
@@ -130,6 +132,25 @@ async fn fallback(State(shared): State<Shared>, request: Request<Body>) -> Respo
     plain(StatusCode::NOT_FOUND, "404 page not found")
 }
 
+/// Answers a request, within a span if it is a write or a query.
+fn traced(shared: Shared, route: &'static Route, path: PathValues, request: Request<Body>) -> impl Future<Output = Response> {
+    use PrometheusEndpoint as P;
+    let name = match route.endpoint {
+        Endpoint::RemoteWrite | Endpoint::Otlp(_) => Some("write"),
+        Endpoint::Prometheus(P::Query | P::QueryRange | P::QueryExemplars | P::Series | P::Labels | P::LabelValues)
+        | Endpoint::Read(ReadEndpoint::RemoteRead | ReadEndpoint::Federate) => Some("query"),
+        _ => None,
+    };
+    let Some((name, node)) = name.zip(shared.node.get()) else { return Either::Left(answer(shared, route, path, request)) };
+    let tracer = Arc::clone(node.cluster().tracer());
+    let parent = TraceParent::of(request.headers());
+    Either::Right(tracer.trace(name, parent, answer(shared, route, path, request), is_success))
+}
+
+fn is_success(response: &Response) -> bool {
+    response.status().is_success() && response.headers().get("grpc-status").is_none_or(|code| code == "0")
+}
+
 async fn answer(shared: Shared, route: &'static Route, Path(path): PathValues, request: Request<Body>) -> Response {
     if route.endpoint == Endpoint::Sts
         && let Some(redirect) = crate::ui::files::redirect_browser(&request)
@@ -148,7 +169,7 @@ async fn answer(shared: Shared, route: &'static Route, Path(path): PathValues, r
     if let (Some(pause), Some(node)) = (pause, shared.node.get())
         && let Some(start) = shared.alignment.start(pause, node.cluster().clock().now_ms())
     {
-        tokio::time::sleep_until(start).await;
+        span::timed("batch_wait", tokio::time::sleep_until(start)).await;
     }
     let mut response = match (shared.node.get(), shared.changes.and_then(|changes| missing_flag(changes, route, request.method()))) {
         (_, Some(flag)) => Refusal::Denied(format!("`flotilla prometheus` accepts this request only with {flag}")).into_response(),
@@ -187,7 +208,7 @@ async fn admit(node: &Arc<ApiHandle>, route: &'static Route, path: &HashMap<Stri
         base::metrics::count_plaintext_request(route.path);
     }
     let mut trail = Trail::of(route, &request);
-    let response = match node.gate().admit(node, route, path, request, &mut trail).await {
+    let response = match span::timed("authorize", node.gate().admit(node, route, path, request, &mut trail)).await {
         Ok((granted, request)) if trail.is_change() => {
             let owned = Arc::clone(node);
             let change = access::change::run(node, path.clone(), trail, request, move |path, request, trail| {

@@ -22,6 +22,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::fmt;
 
+/// The length of the longest CPU profile.
+pub const PROFILE_SECONDS_MAX: u64 = 120;
+
 /// A variant of the enum `T`, or one that a newer node has added.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]

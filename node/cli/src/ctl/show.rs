@@ -28,6 +28,7 @@ pub(super) fn show(command: &CtlCommand, data: &Value) -> Result<String, CtlErro
         | CtlCommand::Alertmanager(_)
         | CtlCommand::Backup(_)
         | CtlCommand::Cold(_)
+        | CtlCommand::Debug { .. }
         | CtlCommand::Forward(_)
         | CtlCommand::Targets(_)
         | CtlCommand::Dashboards(_)

@@ -24,6 +24,7 @@ use crate::route::{self, PartOutcome};
 use crate::scrape::Batch;
 use crate::split::{ShardWrite, SplitRequest, SplitRules, Splitter};
 use base::scope::Scope;
+use base::span;
 use bytes::Bytes;
 use cluster::view::Workspace;
 use futures::future::BoxFuture;
@@ -110,16 +111,20 @@ pub async fn reserve(node: &IngestHandle, workspace: &Workspace, bytes: usize) -
 ///
 /// Dropping the future leaves parts that may or may not be applied; repeating the write is safe.
 pub fn write<'a>(node: &'a IngestHandle, workspace: &'a Arc<Workspace>, scope: &'a Scope, source: Source) -> BoxFuture<'a, WriteOutcome> {
-    Box::pin(async move { run_stages(node, workspace, scope, source).await.unwrap_or_else(WriteOutcome::failed) })
+    let work = async move { run_stages(node, workspace, scope, source).await.unwrap_or_else(WriteOutcome::failed) };
+    Box::pin(node.cluster().tracer().trace("write", None, work, |outcome| outcome.result.is_ok()))
 }
 
 /// Runs the stages of a write. An error ends it before the shards have reported their results.
 async fn run_stages(node: &IngestHandle, workspace: &Arc<Workspace>, scope: &Scope, source: Source) -> Result<WriteOutcome, WriteError> {
+    span::set_workspace(&workspace.record.id);
+    let splitting = span::stage("split");
     let source = source.reserve_decoded(node).await?;
     let mut context = WriteContext::new(node, workspace, scope, &source);
     let mut split = context.split(Some(node.known())).await?;
-    context.charge(&split).await?;
-    let outcomes = context.send_by_newest_map(&mut split).await?;
+    drop(splitting);
+    span::timed("rate_limit", context.charge(&split)).await?;
+    let outcomes = span::timed("replicate", context.send_by_newest_map(&mut split)).await?;
     split.unlearn(&rejected_by_limits(&outcomes));
     node.known().learn(&split.learned, &split.twins);
     Ok(context.finish(split, outcomes))

@@ -1,15 +1,20 @@
 //! The actions that older nodes lack. Such a node cannot decode a policy or an audit record that names one.
 
-use crate::{LEVEL_DASHBOARD_ACTION, LEVEL_FORWARDING, LEVEL_SCRAPERS};
+use crate::{LEVEL_DASHBOARD_ACTION, LEVEL_DIAGNOSTICS_ACTION, LEVEL_FORWARDING, LEVEL_SCRAPERS};
 use auth::Action;
 use auth::policy::PolicyDocument;
 
 /// Returns an action that a policy depends on and that a cluster at `level` lacks, with the level that has it.
 #[must_use]
 pub fn missing(document: &PolicyDocument, level: u32) -> Option<(Action, u32)> {
-    [(Action::PutForwarding, LEVEL_FORWARDING), (Action::UseScrapeSource, LEVEL_SCRAPERS), (Action::PutDashboard, LEVEL_DASHBOARD_ACTION)]
-        .into_iter()
-        .find(|(action, needed)| level < *needed && document.policy().depends_on(*action))
+    [
+        (Action::PutForwarding, LEVEL_FORWARDING),
+        (Action::UseScrapeSource, LEVEL_SCRAPERS),
+        (Action::PutDashboard, LEVEL_DASHBOARD_ACTION),
+        (Action::ReadDiagnostics, LEVEL_DIAGNOSTICS_ACTION),
+    ]
+    .into_iter()
+    .find(|(action, needed)| level < *needed && document.policy().depends_on(*action))
 }
 
 /// Returns the action under which a cluster at `level` records a request. The record's command still names the route.
@@ -18,6 +23,7 @@ pub fn recorded(action: Action, level: u32) -> Action {
     match action {
         Action::PutForwarding if level < LEVEL_FORWARDING => Action::UpdateWorkspaceConfiguration,
         Action::PutDashboard if level < LEVEL_DASHBOARD_ACTION => Action::PutIngestRules,
+        Action::ReadDiagnostics if level < LEVEL_DIAGNOSTICS_ACTION => Action::ReadCluster,
         _ => action,
     }
 }

@@ -295,3 +295,6 @@ pub const LEVEL_SIZE_RETENTION: u32 = 11;
 
 /// The level from which policies and audit records can name `aps:PutDashboard`.
 pub const LEVEL_DASHBOARD_ACTION: u32 = 11;
+
+/// The level from which policies and audit records can name `flotilla:ReadDiagnostics`.
+pub const LEVEL_DIAGNOSTICS_ACTION: u32 = 11;

@@ -2,6 +2,7 @@
 
 use crate::QueryHandle;
 use crate::local_queue::LocalQueue;
+use base::span::{self, StageSite};
 use cluster::peers::{header, request};
 use futures::TryFutureExt;
 use futures::future::{BoxFuture, Either};
@@ -159,11 +160,18 @@ impl Question {
     ) -> Result<T, ReadError> {
         let shard = answer.shard;
         let unavailable = |reason: &str| ReadError::Unavailable { shard, reason: reason.to_owned() };
+        let site = StageSite { node: answer.store, shard };
+        let _stage = span::stage_at("local_read", site);
+        let then = move |answer: ShardAnswer| (answer.stats.report, Instant::now(), then(answer));
         let budget = self.budget.clone();
         // It has the query's place; the budget ends it by the deadline.
         let work = self.threads.run(move || answer_of(execution, answer, &budget).map(then));
         match tokio::time::timeout_at(deadline, node.cluster().while_disk_reads(Box::pin(work))).await.map(Option::flatten) {
-            Ok(Some(answer)) => answer.inspect_err(|error| self.memory.note_error(error)),
+            Ok(Some(answer)) => {
+                let (report, answered, value) = answer.inspect_err(|error| self.memory.note_error(error))?;
+                span::record(site, &[("shard_queue", report.queued), ("shard_evaluate", report.evaluated), ("merge", answered.elapsed())]);
+                Ok(value)
+            }
             Ok(None) => Err(unavailable("the evaluation was aborted")),
             Err(_) => Err(unavailable("the evaluation did not end in time")),
         }
@@ -195,6 +203,7 @@ impl Question {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<Response, ReadError>> {
         Box::pin(async move {
+            let _stage = span::stage_at("remote_read", StageSite { node: store, shard });
             let mut client = client_of(node.storage(), shard, store)?;
             let left = deadline.saturating_duration_since(Instant::now());
             let message = self.message(node, shard, left);
@@ -235,6 +244,8 @@ impl Question {
                 answer.push(frame, &self.budget)?;
                 if let Some(report) = report {
                     let report = report_of(&report);
+                    let stages = [("read_barrier", report.barrier), ("shard_queue", report.queued), ("shard_evaluate", report.evaluated)];
+                    span::record(StageSite { node: store, shard }, &stages);
                     self.memory.downloads().charge(report.downloaded, Downloaded::limit(&node.cluster().config().cold))?;
                     return Ok(answer.finish(report));
                 }
@@ -360,6 +371,7 @@ pub fn to_wire(streamed: &Streamed) -> ExecuteFrame {
     let Streamed::Frame(sent) = streamed else { return ExecuteFrame { restart: true, ..ExecuteFrame::default() } };
     let micros = |duration: Duration| u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
     let report = sent.report.map(|report| ExecuteReport {
+        barrier_us: micros(report.barrier),
         queued_us: micros(report.queued),
         evaluated_us: micros(report.evaluated),
         is_leader: report.is_leader,
@@ -370,9 +382,16 @@ pub fn to_wire(streamed: &Streamed) -> ExecuteFrame {
 }
 
 fn report_of(wire: &ExecuteReport) -> Report {
-    let ExecuteReport { queued_us, evaluated_us, is_leader, applied, downloaded } = *wire;
+    let ExecuteReport { barrier_us, queued_us, evaluated_us, is_leader, applied, downloaded } = *wire;
     let downloaded = downloaded.unwrap_or_default().into();
-    Report { queued: Duration::from_micros(queued_us), evaluated: Duration::from_micros(evaluated_us), is_leader, applied, downloaded }
+    Report {
+        barrier: Duration::from_micros(barrier_us),
+        queued: Duration::from_micros(queued_us),
+        evaluated: Duration::from_micros(evaluated_us),
+        is_leader,
+        applied,
+        downloaded,
+    }
 }
 
 #[cfg(test)]
@@ -415,7 +434,14 @@ mod tests {
     #[test]
     fn a_report_survives_the_wire_to_the_microsecond() {
         let (queued, evaluated) = (Duration::from_micros(3), Duration::from_micros(70_000));
-        let report = Report { queued, evaluated, is_leader: true, applied: 9, downloaded: Downloaded { requests: 2, bytes: 5 } };
+        let report = Report {
+            barrier: 2 * queued,
+            queued,
+            evaluated,
+            is_leader: true,
+            applied: 9,
+            downloaded: Downloaded { requests: 2, bytes: 5 },
+        };
         let expr = promql::parse("m").unwrap();
         let distributed = Distributed::new(Plan::new(&expr, QueryParams::instant(0)).unwrap());
         let mut last = None;

@@ -12,6 +12,7 @@ use super::log::{self, Agent};
 use super::result::{QueryResult, value_bytes};
 use crate::metric_types::Lookup;
 use crate::{QueryHandle, blocked, metrics};
+use base::span;
 use futures::future::BoxFuture;
 use limits::leases::{self, Metered};
 use model::Timestamp;
@@ -91,8 +92,9 @@ pub struct Answer {
 pub fn run<'a>(node: &'a QueryHandle, workspaces: &'a Federation, request: QueryRequest) -> BoxFuture<'a, Result<Answer, QueryError>> {
     Box::pin(async move {
         let began = Instant::now();
+        span::set_detail(&request.text);
         charge(node, workspaces).await?;
-        let expr = super::parse::query(node, &request.text).await?;
+        let expr = span::timed("parse", super::parse::query(node, &request.text)).await?;
         blocked::check_query(node, workspaces, &request.text, &expr)?;
         run_charged(node, workspaces, request, &expr, began, Class::Query).await
     })
@@ -140,8 +142,9 @@ async fn run_charged(
     let samples_max = workspaces.least(|quotas| quotas.max_samples_per_query).map_or(own_max, |limit| limit.min(own_max));
     let mut attempts = Attempts::new(node, class);
     let (answer, memory) = loop {
-        let memory = attempts.next(node, workspaces, &active, deadline).await?;
+        let memory = span::timed("query_queue", attempts.next(node, workspaces, &active, deadline)).await?;
         let query = Query { node, workspaces, request: &request, expr, deadline, active: &active, memory: &memory, samples_max };
+        let _stage = span::stage("evaluate");
         let outcome = tokio::select! {
             biased;
             () = active.handle().cancelled() => return Err(EvalError::Cancelled.into()),
@@ -168,6 +171,7 @@ async fn run_charged(
 
 /// Takes the query from the rate of each workspace that it reads, or from none.
 pub(crate) async fn charge(node: &QueryHandle, workspaces: &Federation) -> Result<(), QueryError> {
+    let _stage = span::stage("rate_limit");
     for (charged, member) in workspaces.members().iter().enumerate() {
         if leases::take(node.limits(), &member.workspace.record, Metered::Queries, 1).await.is_err() {
             let before = &workspaces.members()[..charged];

@@ -70,6 +70,12 @@ pub fn stage(name: &'static str) -> StageTimer {
     StageTimer { name, site: None, began: Instant::now() }
 }
 
+/// Runs `work` as a stage of the current request, which begins with this call.
+pub fn timed<F: Future>(name: &'static str, work: F) -> impl Future<Output = F::Output> {
+    let timer = stage(name);
+    work.inspect(move |_| drop(timer))
+}
+
 /// Begins a stage in which the current request waits for one replica.
 pub fn stage_at(name: &'static str, site: StageSite) -> StageTimer {
     StageTimer { name, site: Some(site), began: Instant::now() }
@@ -188,7 +194,7 @@ impl OpenSpan {
     }
 
     fn detail(&self) -> Option<&str> {
-        self.detail.as_deref().map(|text| &text[..text.floor_char_boundary(DETAIL_BYTES_MAX)])
+        self.detail.as_deref().filter(|_| !self.tracer.config.hides_details).map(|text| &text[..text.floor_char_boundary(DETAIL_BYTES_MAX)])
     }
 }
 

@@ -128,7 +128,8 @@ pub(crate) fn methods(route: &Route) -> Vec<Method> {
 
 pub(crate) fn path_of(route: &Route, workspace: &str) -> String {
     let arn = format!("arn:aws:aps:us-east-1:000000000000:workspace/{workspace}");
-    let filled = route.path.replace("{workspace}", workspace).replace("{*resource}", &arn);
+    let filled =
+        route.path.replace("{workspace}", workspace).replace("{*resource}", &arn).replace("/pprof/profile", "/pprof/profile?seconds=1");
     ["name", "page", "dashboard", "id", "scraper", "detector", "node", "shard", "command"]
         .iter()
         .fold(filled, |path, part| path.replace(&format!("{{{part}}}"), "7"))

@@ -439,3 +439,17 @@ fn a_policy_can_name_the_action_for_sources_once_every_node_knows_it() {
         assert_eq!(accepted, [!is_new, true], "{action}");
     }
 }
+
+#[test]
+fn diagnostics_need_an_administrator_or_the_full_name_of_their_action() {
+    let all = allow(&["flotilla:*"]);
+    let reads = [allow(&["flotilla:Read*"])];
+    let named = [allow(&["flotilla:ReadDiagnostics"])];
+    let all_but = |action| World::new(&[all.clone(), statement("Deny", &[action], "*")], None);
+    for route in guarded().filter(|route| route.path.starts_with("/debug/")) {
+        assert!(World::new(&named, None).allows(route) && all_but("flotilla:ChangeCluster").allows(route));
+        assert!(!all_but("flotilla:ChangeIdentities").allows(route) && !all_but("flotilla:ReadDiagnostics").allows(route));
+        assert!(!World::new(&reads, None).allows(route) && !World::new(&reads, Some(&named)).allows(route));
+        assert!(!World::new(std::slice::from_ref(&all), Some(&reads)).allows(route));
+    }
+}

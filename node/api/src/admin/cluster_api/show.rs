@@ -57,7 +57,7 @@ impl Heard {
     }
 }
 
-pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Status {
+pub(in crate::admin) fn status(node: &ApiHandle, meta: &MetaState) -> Status {
     // Read first, so that a node that becomes silent meanwhile counts either here or in the overview.
     let longest_silence_ms = u64::try_from(node.cluster().longest_silence().as_millis()).ok();
     let overview = Overview::of(node.cluster(), meta);

@@ -42,6 +42,8 @@ pub struct ExecuteSpec {
 /// How a shard worked on a fragment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Report {
+    /// Time of the wait for the read barrier.
+    pub barrier: Duration,
     /// Time from the read barrier to the beginning of the work.
     pub queued: Duration,
     /// Time of the work.
@@ -82,6 +84,7 @@ pub struct Execution {
     cancelled: Arc<AtomicBool>,
     is_leader: bool,
     applied: u64,
+    arrived: Instant,
     ready_since: Instant,
     cold: ColdRead,
 }
@@ -105,6 +108,7 @@ impl Execution {
     ) -> Result<Self, ReadError> {
         let range = spec.fragment.time_range().map_or((i64::MAX, i64::MIN), |(after_ms, until_ms)| (after_ms.saturating_add(1), until_ms));
         let (known, downloads) = (KnownMap { revision: spec.known_revision, range }, claim.downloads());
+        let arrived = Instant::now();
         let until = barrier_deadline(downloads, deadline);
         let applied = match spec.barriers.as_ref().and_then(|barriers| barriers.get(local.id)) {
             _ if spec.skips_barrier => 0,
@@ -128,14 +132,14 @@ impl Execution {
         )
         .with_shared_memory(claim.shared())
         .with_workers(node.query_workers().clone());
-        Ok(Self { local, spec, budget, cancelled, is_leader, applied, ready_since, cold })
+        Ok(Self { local, spec, budget, cancelled, is_leader, applied, arrived, ready_since, cold })
     }
 
     /// Computes the fragment. CPU-bound, and reads the store.
     pub fn run(self, take: Take<'_>) {
-        let Self { local, spec, budget, cancelled, is_leader, applied, ready_since, cold } = self;
+        let Self { local, spec, budget, cancelled, is_leader, applied, arrived, ready_since, cold } = self;
         let began = Instant::now();
-        let mut report = Report { queued: began - ready_since, is_leader, applied, ..Report::default() };
+        let mut report = Report { barrier: ready_since - arrived, queued: began - ready_since, is_leader, applied, ..Report::default() };
         let (budget, cancelled) = (&budget, &*cancelled);
         let storage = ShardSeries::new(cold.view(&local), &local.suspicion, budget, cancelled);
         let mut send = |frame: Frame| {

@@ -14,6 +14,7 @@ use crate::cold::read::{ColdRead, Needs, Request};
 use crate::shard::LocalShard;
 use crate::shard::scrubber::Suspicion;
 use crate::{StorageHandle, metrics};
+use base::span::{self, StageSite};
 use bytes::Bytes;
 use model::planted::{self, Bug};
 use model::{Matcher, StoreId};
@@ -75,6 +76,7 @@ pub(super) async fn read_local(
         return Ok(Found::Changes(ShardChanges { shard, applied, changes: local.shard.changes(range) }));
     }
     let range = TimeRange { after_ms: known.range.0.saturating_sub(1), to_ms: known.range.1 };
+    let _stage = span::stage_at("local_read", StageSite { node: node.cluster().store_id(), shard });
     let request = Request { local: &local, range, downloads: &downloads, deadline, cancelled: &cancelled };
     let sets = || if spec.matcher_sets.is_empty() { vec![Vec::new()] } else { spec.matcher_sets.clone() };
     let needs =
@@ -119,6 +121,7 @@ pub async fn ready(node: &StorageHandle, local: &LocalShard, known: KnownMap, de
     if planted::is(Bug::ReadWithoutBarrier) {
         return Ok(0);
     }
+    let _stage = span::stage_at("read_barrier", StageSite { node: node.cluster().store_id(), shard });
     let confirmed = node.cluster().while_heard(leader, node.cluster().barrier().confirm(shard, leader, deadline)).await;
     let index = match confirmed.unwrap_or(Err(BarrierError::Timeout)) {
         Ok(index) => index,

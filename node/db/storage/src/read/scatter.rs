@@ -9,6 +9,7 @@ use super::frames::FrameReader;
 use super::route::Route;
 use super::stale::{self, ShardRead};
 use crate::StorageHandle;
+use base::span::{self, StageSite};
 use cluster::peers::{header, request};
 use cluster::view::Workspace;
 use futures::future::{BoxFuture, try_join_all};
@@ -239,6 +240,7 @@ fn open<'a>(
     deadline: Instant,
 ) -> BoxFuture<'a, Result<Response, ReadError>> {
     Box::pin(async move {
+        let _stage = span::stage_at("remote_read", StageSite { node: store, shard });
         let mut client = client_of(node, shard, store)?;
         let left = deadline.saturating_duration_since(Instant::now());
         let message = to_wire(node, workspace, shard, spec, left);

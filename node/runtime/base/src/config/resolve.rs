@@ -120,6 +120,7 @@ fn default_text(setting: &Setting, machine: &Machine, earlier: &[Choice]) -> Str
 pub(super) fn resolve(mut layers: Layers, machine: &Machine) -> Result<(Config, Effective), ConfigError> {
     let mut reader = Reader { layers: &mut layers, machine, choices: Vec::new() };
     let mut config = read(&mut reader);
+    config.tracing.hides_details = config.storage.encryption_key_file.is_some();
     decide_auth(&mut reader, &config);
     derive_advertise_address(&mut reader, &mut config);
     check_fit(&mut reader, &config);

@@ -20,6 +20,8 @@ pub struct TracingConfig {
     pub ca_file: Option<PathBuf>,
     /// The exported fraction of the requests without a `traceparent`, from 0 to 1.
     pub sample_ratio: f64,
+    /// Whether queries and the names of rule groups are left out, because the node encrypts what it stores of them.
+    pub hides_details: bool,
 }
 
 pub(super) fn read(reader: &mut Reader<'_>) -> TracingConfig {
@@ -29,6 +31,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> TracingConfig {
         headers: reader.read(&settings::TRACING_HEADERS, headers),
         ca_file: reader.read(&settings::TRACING_CA_FILE, value::optional_path),
         sample_ratio: reader.read(&settings::TRACING_SAMPLE_RATIO, ratio),
+        hides_details: false,
     }
 }
 

@@ -104,7 +104,14 @@ pub(crate) async fn execute(node: &Arc<RulesHandle>, workspace: &str, task: Task
         Ok(found) => found,
         Err(failure) => return TaskResult::Refused { reason: failure.to_string() },
     };
-    match Box::pin(evaluate(node, &workspace, &group, &task)).await {
+    let evaluation = async {
+        base::span::set_workspace(&workspace.record.id);
+        base::span::set_detail(&format!("{}/{}", task.group.namespace, task.group.name).into());
+        Box::pin(evaluate(node, &workspace, &group, &task)).await
+    };
+    let is_success =
+        |results: &Result<Vec<RuleResult>, Failure>| results.as_ref().is_ok_and(|all| all.iter().all(|rule| rule.stats.error.is_none()));
+    match node.local.tracer().trace("rule_group", None, evaluation, is_success).await {
         Ok(results) => TaskResult::Done(results),
         Err(failure) => TaskResult::Unavailable { reason: failure.to_string() },
     }

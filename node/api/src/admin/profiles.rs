@@ -1,0 +1,102 @@
+//! CPU and heap profiles in the pprof format. The binary supplies the [`Sampler`].
+
+mod encode;
+mod heap;
+#[cfg(test)]
+mod tests;
+
+use model::Timestamp;
+use std::io;
+use std::ops::RangeInclusive;
+use std::sync::{Arc, OnceLock, mpsc};
+use std::time::Duration;
+use tokio::sync::Mutex;
+
+/// Samples per second of CPU time. It is not 100, so that it does not run in step with timers.
+pub const CPU_HERTZ: i32 = 99;
+pub(super) const CPU_SECONDS: RangeInclusive<u64> = 1..=api_types::PROFILE_SECONDS_MAX;
+
+/// Why there is no profile.
+#[derive(Debug, thiserror::Error)]
+pub enum ProfileError {
+    /// The binary has no sampler.
+    #[error("this binary was built without profilers; use a release or `make build`")]
+    NotBuiltIn,
+    /// The operator has replaced the allocator's options.
+    #[error("heap sampling is off; unset MALLOC_CONF or add prof:true to it, and restart the node")]
+    HeapSamplingOff,
+    /// Only one runs at a time.
+    #[error("another profile of this node is in progress")]
+    Busy,
+    /// The allocator's dump cannot be read.
+    #[error("the allocator's heap dump is malformed at line {line}")]
+    HeapDump {
+        /// The first is 1.
+        line: usize,
+    },
+    /// The sampler has failed.
+    #[error("cannot take the profile: {0}")]
+    Io(#[from] io::Error),
+}
+
+/// A call stack and its weight.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StackSample {
+    /// Return addresses, the innermost first.
+    pub addresses: Vec<usize>,
+    /// The name of the thread, or empty.
+    pub thread: String,
+    /// The number of CPU samples or of allocations.
+    pub count: i64,
+    /// Their nanoseconds or bytes.
+    pub amount: i64,
+}
+
+/// Samples the stacks of this process. Its methods block, and only one runs at a time.
+pub trait Sampler: std::fmt::Debug + Send + Sync {
+    /// Samples all threads at [`CPU_HERTZ`] until `wait` returns.
+    ///
+    /// # Errors
+    /// See [`ProfileError`].
+    fn cpu(&self, wait: &dyn Fn()) -> Result<Vec<StackSample>, ProfileError>;
+
+    /// Returns the sampled live allocations in jemalloc's format `heap_v2`.
+    ///
+    /// # Errors
+    /// See [`ProfileError`].
+    fn heap(&self) -> Result<String, ProfileError>;
+
+    /// Returns the name of the function of each return address, if it is known.
+    fn functions(&self, addresses: &[usize]) -> Vec<Option<String>>;
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ProfileKind {
+    Cpu(Duration),
+    Heap,
+}
+
+/// Takes the profiles of this node, one at a time.
+#[derive(Debug, Default)]
+pub struct Profiles(OnceLock<Arc<Mutex<Box<dyn Sampler>>>>);
+
+impl Profiles {
+    /// Sets the sampler, unless there is one.
+    pub fn install(&self, sampler: Box<dyn Sampler>) {
+        self.0.get_or_init(|| Arc::new(Mutex::new(sampler)));
+    }
+
+    /// Returns a gzipped profile. Dropping the future ends the sampling, and the sampler stays locked until its thread is done.
+    pub(super) async fn take(&self, kind: ProfileKind, now_ms: Timestamp) -> Result<Vec<u8>, ProfileError> {
+        let sampler = Arc::clone(self.0.get().ok_or(ProfileError::NotBuiltIn)?).try_lock_owned().map_err(|_| ProfileError::Busy)?;
+        let (_caller, caller_gone) = mpsc::sync_channel::<()>(1);
+        let work = move || -> Result<Vec<u8>, ProfileError> {
+            let samples = match kind {
+                ProfileKind::Cpu(duration) => sampler.cpu(&|| caller_gone.recv_timeout(duration).unwrap_or_default())?,
+                ProfileKind::Heap => heap::parse(&sampler.heap()?)?,
+            };
+            Ok(encode::gzip(&encode::profile(kind, now_ms, &samples, &**sampler))?)
+        };
+        base::task::blocking(work).await.map_err(io::Error::other)?
+    }
+}
