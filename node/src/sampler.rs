@@ -23,7 +23,7 @@ struct ProcessSampler {
 
 /// Returns the sampler of this binary. It touches no file before the first profile.
 pub(crate) fn for_directory(data: &Path) -> Option<Box<dyn Sampler>> {
-    Some(Box::new(ProcessSampler { folder: data.join("profiles"), folder_cleared: Once::new(), dump_path: OnceLock::new() }))
+    Some(Box::new(ProcessSampler { folder: data.join("profiler-tmp"), folder_cleared: Once::new(), dump_path: OnceLock::new() }))
 }
 
 impl ProcessSampler {

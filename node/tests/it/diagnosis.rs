@@ -1,14 +1,14 @@
 //! The slow log, the export of spans and debug bundles. The profiles of the optimized binary are tested in `deploy/tests`.
 
 use crate::support::peers::run_script;
-use crate::support::{Machines, Up, ctl, ctl_text, eventually, free_ports, get, run};
+use crate::support::{Machines, Single, Up, ctl, ctl_text, eventually, free_ports, get, key_flag, run};
 use std::fs;
 use std::process::Command;
 
 #[test]
 fn a_bundle_has_every_node_and_no_secret_or_names_what_it_lacks() {
     let machines = Machines::new("bundle", 2);
-    let mut nodes = machines.start(&["--tracing.headers=authorization=hidden-marker", "--log.slow-requests=1ms"]);
+    let mut nodes = machines.start(&["--tracing.headers=authorization=hidden-marker"]);
     let url = nodes[0].url.clone();
     eventually("both nodes are listed", || ctl(&url, &["nodes"]).ok().filter(|listed| listed[1].is_object()));
     let dir = tempfile::tempdir().unwrap();
@@ -28,15 +28,26 @@ fn a_bundle_has_every_node_and_no_secret_or_names_what_it_lacks() {
         assert_eq!(get(nodes[0].port, &format!("/debug/pprof/{path}")).unwrap().0, status, "{path}");
     }
 
-    get(nodes[0].port, "/api/v1/query?query=sum_over_time(vector(time())[2d:1s])").unwrap();
-    let is_expected =
-        |line: &str| ["slow request", "workspace=default", "evaluate ", "sum_over_time"].iter().all(|part| line.contains(part));
-    eventually("the slow query is logged", || nodes[0].log().lines().any(is_expected).then_some(()));
-
     nodes[1].kill();
     let error = bundle("partial").unwrap_err();
     assert_eq!(error.matches("is unreachable").count(), 3, "{error}");
     assert!(content("partial").contains("node.name = \"bundle-0\""));
+}
+
+#[test]
+fn a_slow_query_logs_its_stages_and_its_text_unless_the_node_encrypts() {
+    for is_encrypted in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let key = key_flag(&dir);
+        let mut flags = vec!["--log.level=info", "--log.slow-requests=1ms"];
+        flags.extend(is_encrypted.then_some(key.as_str()));
+        let node = Single::start(&flags);
+        assert_eq!(get(node.port, "/api/v1/query?query=sum_over_time(vector(time())[2d:1s])").unwrap().0, 200);
+        let is_expected =
+            |line: &&str| ["slow request", "kind=query", "workspace=default", "evaluate "].iter().all(|part| line.contains(part));
+        let line = eventually("the query is logged", || node.log().lines().find(is_expected).map(str::to_owned));
+        assert_eq!(line.contains("sum_over_time"), !is_encrypted, "{line}");
+    }
 }
 
 #[test]
