@@ -58,6 +58,12 @@ impl Rule {
     pub fn without_annotations(&self) -> Self {
         Self { annotations: Templates::default(), ..self.clone() }
     }
+
+    /// Returns the rule without its labels and those of its group.
+    #[must_use]
+    pub fn without_labels(&self) -> Self {
+        Self { group_labels: Templates::default().into(), labels: Templates::default(), ..self.clone() }
+    }
 }
 
 /// A sample with the templates of its rule expanded.

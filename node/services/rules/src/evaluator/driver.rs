@@ -58,7 +58,7 @@ pub(super) struct Driver {
     /// The definition whose keys the stored alerts have.
     aligned: Option<Arc<Group>>,
     overruns: u32,
-    /// How many slots this driver has committed in which no rule waited for an import.
+    /// How many slots this driver has committed in which no rule was skipped.
     complete_slots: u64,
     /// When the evaluation of the current slot was first attempted.
     attempted_ms: Option<Timestamp>,
@@ -166,6 +166,9 @@ impl Driver {
             false => node.local.store_id(),
         };
         let mut task = self.task(revision, assignment, last, slot, store);
+        if self.committed_version.is_none() {
+            task.inheriting.extend(unimported);
+        }
         let mut edits = self.follow(&plan, &assignment.group, &mut task);
         let mut results = tokio::select! {
             biased;
@@ -184,7 +187,7 @@ impl Driver {
             leader.evaluator().recovery.note_replay();
         }
         self.commit(revision, sequence, slot, edits).await?;
-        self.complete_slots += u64::from(unimported.is_empty());
+        self.complete_slots += u64::from(plan.skipped.is_empty());
         self.note_delay(took).await;
         if self.committed_version != Some(assignment.version) {
             // An evaluation of the previous version may have added alerts after the edit.
@@ -240,6 +243,7 @@ impl Driver {
             skipped: BTreeSet::new(),
             has_gaps: false,
             restoration: self.restoration(),
+            inheriting: BTreeSet::new(),
             alerts: self.read(|state| state.rules.iter().map(|(key, rule)| (*key, rule.alerts.clone())).collect()).unwrap_or_default(),
             alerts_room_bytes: ALERTS_BYTES_MAX.saturating_sub(self.leader.read(|state| state.evaluator.alerts_bytes)),
             external_url: self.node.local.config().external_url(),

@@ -1,5 +1,7 @@
 //! Evaluates one slot of one rule group, on any node.
 
+mod inherit;
+
 use super::queries::{Failure, Querier};
 use super::restore::Restoration;
 use super::stale::{SLOTS_READ, Tracker, read_live_series};
@@ -57,6 +59,9 @@ pub struct Task {
     /// Set for the first slots on a node that has replaced a Prometheus.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) restoration: Option<Restoration>,
+    /// The indexes of the skipped rules that take over the firing alerts of that Prometheus.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) inheriting: BTreeSet<usize>,
     /// By rule key.
     pub(super) alerts: BTreeMap<u64, SharedAlerts>,
     /// By how much the alerts may grow.
@@ -162,6 +167,10 @@ async fn evaluate(node: &RulesHandle, workspace: &Arc<Workspace>, group: &Arc<Gr
         if task.skipped.contains(&index) {
             tracker.keep(index);
             result.stats.is_skipped = true;
+            match Box::pin(run.skipped_rule(index, result)).await {
+                Err(Failure::Rule { reason }) => result.stats.error = Some(reason),
+                other => other?,
+            }
             continue;
         }
         match run.rule(index, &mut durations[index], result).await {
@@ -226,11 +235,12 @@ impl Run<'_> {
         if samples.is_empty() && alerts.is_empty() {
             return Ok(Vec::new());
         }
-        let outcome = self.restoring_transition(index, &alerts, samples.into(), *query_time, &mut result.stats).await?;
+        let mut outcome = self.restoring_transition(index, &alerts, samples.into(), *query_time, &mut result.stats).await?;
         if let Some(error) = outcome.error.as_ref().filter(|_| outcome.changes.is_empty()) {
             return Err(Failure::rule(error));
         }
         self.reserve(&alerts, &outcome.changes)?;
+        inherit::settle(&alerts, &mut outcome.changes);
         (result.changes, result.stats.error) = (outcome.changes, outcome.error.map(|error| error.to_string()));
         Ok(outcome.samples)
     }
@@ -244,9 +254,9 @@ impl Run<'_> {
         query_time: Duration,
         stats: &mut RuleStats,
     ) -> Result<Outcome, Failure> {
-        let outcome = self.transition(index, alerts, Arc::clone(&samples), query_time, stats).await?;
-        let Some(restoration) = self.task.restoration else { return Ok(outcome) };
         let rule = &self.group.definition.rules[index];
+        let outcome = self.transition(rule, alerts, Arc::clone(&samples), query_time, stats).await?;
+        let Some(restoration) = self.task.restoration else { return Ok(outcome) };
         let restored = restoration.alerts(self.node, &self.workspace.record, rule, self.task.slot, &outcome.changes).await?;
         if restored.is_empty() {
             return Ok(outcome);
@@ -256,7 +266,7 @@ impl Run<'_> {
         for change in &changes {
             continued.apply(change.clone());
         }
-        let mut outcome = self.transition(index, &Arc::new(continued), samples, query_time, stats).await?;
+        let mut outcome = self.transition(rule, &Arc::new(continued), samples, query_time, stats).await?;
         changes.append(&mut outcome.changes);
         Ok(Outcome { changes, ..outcome })
     }
@@ -264,13 +274,13 @@ impl Run<'_> {
     /// Computes the changes of a rule's alerts. The queries of labels run first, so that those of annotations cannot crowd them out.
     async fn transition(
         &self,
-        index: usize,
+        rule: &Rule,
         alerts: &Arc<RuleState>,
         samples: Arc<[Sample]>,
         query_time: Duration,
         stats: &mut RuleStats,
     ) -> Result<Outcome, Failure> {
-        let (rule, mut known) = (&self.group.definition.rules[index], TemplateQueries::new());
+        let mut known = TemplateQueries::new();
         let expansion = |rule| Expansion { rule: Arc::new(rule), alerts: Arc::clone(alerts), samples: Arc::clone(&samples) };
         if let Some(labels) = rule.may_query().then(|| rule.without_annotations()).filter(Rule::may_query) {
             self.expand(&expansion(labels), &mut known, query_time, stats).await?;

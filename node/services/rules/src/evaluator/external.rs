@@ -100,7 +100,7 @@ impl Sent {
         }
         let resend_ms = millis(node.local.config().rules.resend_delay);
         let work = move || {
-            let valid_until_ms = slot.slot_ms.saturating_add(slot.interval_ms.max(resend_ms).saturating_mul(4));
+            let valid_until_ms = slot.slot_ms.saturating_add(validity_ms(slot, resend_ms));
             let due = sent.take_due(&rules, slot.slot_ms, resend_ms);
             let encode_for = |target: &Arc<Alertmanager>| {
                 let encoded = due.iter().filter_map(|(alert, link)| encode(alert, link, valid_until_ms, &settings, target));
@@ -134,6 +134,11 @@ impl Sent {
         }
         due
     }
+}
+
+/// Returns how long an Alertmanager keeps a firing alert that is not sent again. It is the same for the alerts of Prometheus.
+pub(super) fn validity_ms(slot: Cursor, resend_ms: i64) -> i64 {
+    slot.interval_ms.max(resend_ms).saturating_mul(4)
 }
 
 /// Returns an alert as Alertmanager's API takes it, unless a relabel rule drops it.

@@ -7,7 +7,6 @@ use alerting::rules::{ALERT_NAME, ALERTS_FOR_STATE, Alert, Change, Lifecycle, Ru
 use meta::state::WorkspaceRecord;
 use model::labels::METRIC_NAME;
 use model::{Labels, Matcher, Sample, Timestamp};
-use promql::RawSeries;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -35,18 +34,8 @@ impl Restoration {
         if new.is_empty() {
             return Ok(Vec::new());
         }
-        let matchers = vec![Matcher::equal(METRIC_NAME, ALERTS_FOR_STATE), Matcher::equal(ALERT_NAME, &rule.name)];
-        // An earlier attempt may have written the samples of this slot.
-        let range = slot.sample_ms().saturating_sub(self.outage_tolerance_ms)..=slot.sample_ms().saturating_sub(1);
-        let found = match node.querier.select(workspace, vec![matchers], range).await.map_err(Failure::from) {
-            Ok(found) => found,
-            Err(Failure::Rule { reason }) => {
-                tracing::warn!(workspace = workspace.id, rule = rule.name, reason, "cannot restore the alerts of a rule");
-                return Ok(Vec::new());
-            }
-            Err(unavailable) => return Err(unavailable),
-        };
-        let newest = newest_samples(&found);
+        let matchers = vec![Matcher::equal(METRIC_NAME, ALERTS_FOR_STATE)];
+        let newest = newest_samples(node, workspace, rule, matchers, slot, self.outage_tolerance_ms).await?;
         let restore = |alert: &Alert| {
             let active_at_ms = self.active_at_ms(rule.for_ms, *newest.get(&alert.labels)?, slot)?;
             Some(Alert { lifecycle: Lifecycle { active_at_ms, fired_at_ms: None, ..alert.lifecycle }, ..alert.clone() })
@@ -58,7 +47,7 @@ impl Restoration {
     ///
     /// Prometheus restores no alert whose `for` is shorter than the grace period. Such an alert is restored here if it fired, because
     /// Alertmanager would otherwise resolve it, and then page again.
-    fn active_at_ms(self, for_ms: i64, last: Sample, slot: Cursor) -> Option<Timestamp> {
+    pub(super) fn active_at_ms(self, for_ms: i64, last: Sample, slot: Cursor) -> Option<Timestamp> {
         // A stale marker is not finite.
         let active_at_ms = last.value.is_finite().then(|| (last.value as i64).saturating_mul(1000))?;
         // The value is in whole seconds.
@@ -71,18 +60,41 @@ impl Restoration {
     }
 }
 
-/// Returns the newest sample of each series by the labels of its alert. After resharding, a series can have several parts.
-fn newest_samples(found: &[RawSeries]) -> BTreeMap<Labels, Sample> {
+/// Reads the series with the alert name of `rule` in the `age_ms` before a slot, and returns their newest samples by the alerts' labels.
+pub(super) async fn newest_samples(
+    node: &RulesHandle,
+    workspace: &WorkspaceRecord,
+    rule: &Rule,
+    mut matchers: Vec<Matcher>,
+    slot: Cursor,
+    age_ms: i64,
+) -> Result<BTreeMap<Labels, Sample>, Failure> {
+    matchers.push(Matcher::equal(ALERT_NAME, &rule.name));
+    // An earlier attempt may have written the samples of this slot.
+    let range = slot.sample_ms().saturating_sub(age_ms)..=slot.sample_ms().saturating_sub(1);
+    let found = match node.querier.select(workspace, vec![matchers], range).await.map_err(Failure::from) {
+        Ok(found) => found,
+        Err(Failure::Rule { reason }) => {
+            tracing::warn!(workspace = workspace.id, rule = rule.name, reason, "cannot restore the alerts of a rule");
+            return Ok(BTreeMap::new());
+        }
+        Err(unavailable) => return Err(unavailable),
+    };
+    let templates = rule.labels();
+    // A label that expanded to nothing is stored with its template.
+    let is_empty = |name: &str, value: &str| value.contains("{{") && templates.get(name).is_some_and(|template| *template == value);
     let mut newest = BTreeMap::<Labels, Sample>::new();
     for series in found {
         let Some((&timestamp_ms, &value)) = series.timestamps.last().zip(series.values.last()) else { continue };
         let sample = Sample { timestamp_ms, value };
-        let known = newest.entry(series.labels.filtered(|name| name != METRIC_NAME)).or_insert(sample);
+        let labels = Labels::from_sorted(series.labels.iter().filter(|(name, value)| *name != METRIC_NAME && !is_empty(name, value)));
+        // After resharding, a series can have several parts.
+        let known = newest.entry(labels).or_insert(sample);
         if known.timestamp_ms < timestamp_ms {
             *known = sample;
         }
     }
-    newest
+    Ok(newest)
 }
 
 #[cfg(test)]

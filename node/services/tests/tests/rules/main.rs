@@ -32,7 +32,11 @@ struct Ruler {
 
 impl Ruler {
     async fn start() -> Self {
-        let ruler = Self { node: TestNode::start(&["--rules.evaluation-interval=500ms"]).await, notifications: Arc::default() };
+        Self::on(TestNode::start(&["--rules.evaluation-interval=500ms"]).await).await
+    }
+
+    async fn on(node: TestNode) -> Self {
+        let ruler = Self { node, notifications: Arc::default() };
         let notifications = Arc::clone(&ruler.notifications);
         ruler.node.services.rules.notifier().intercept(move |_, message| {
             let Content::Http(http) = &message.content else { panic!("not a webhook") };

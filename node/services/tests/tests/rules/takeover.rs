@@ -1,9 +1,12 @@
-//! Rules while the blocks of a replaced Prometheus are being imported.
+//! Rules on a node that has replaced a Prometheus: during the import of its blocks, and after an outage.
 
+use super::Ruler;
 use base::config::Replacement;
+use model::sample::stale_nan;
 use rules::ImportedHistory;
-use service_tests::TestNode;
+use service_tests::{TestNode, sample};
 use std::time::Duration;
+use tokio::time::{advance, sleep};
 
 const HOUR_MS: i64 = 3_600_000;
 /// Expressions, each with the hours of history that it needs.
@@ -27,9 +30,85 @@ async fn a_rule_runs_as_soon_as_the_history_is_stored_that_it_reads_itself_or_th
     node.define(Some("n"), &format!("groups: [{}]", groups.join(", "))).await;
     for stored_hours in [2, 6, 26, 73] {
         node.services.rules.set_imported_history(ImportedHistory::Since(node.now_ms() - stored_hours * HOUR_MS));
-        tokio::time::sleep(Duration::from_secs(15)).await;
+        sleep(Duration::from_secs(15)).await;
         for (n, (expr, hours)) in RULES.into_iter().enumerate() {
             assert_eq!(node.query(&format!("r{n}")).await.len(), usize::from(hours < stored_hours), "{expr} with {stored_hours} h");
         }
     }
+}
+
+/// The first rule waits for the import. The second writes alerts with the same name and labels.
+const NAMESAKES: &str = "
+groups:
+- name: g
+  interval: 5s
+  labels: {severity: page, empty: '{{ $labels.missing }}'}
+  rules:
+  - {alert: A, expr: 'last_over_time(long[9d])', for: 20m, annotations: {text: '{{ $labels.case }} {{ $value }}'}}
+  - {alert: A, expr: 'last_over_time(short[1h])', for: 20m}
+";
+
+#[tokio::test(start_paused = true)]
+async fn a_rule_that_waits_for_the_import_keeps_exactly_its_alerts_that_alertmanager_still_has() {
+    let ruler = Ruler::on(TestNode::start_as(Some(Replacement::default()), &[]).await).await;
+    let node = &ruler.node;
+    let now_ms = node.now_ms();
+    let active_s = (now_ms - HOUR_MS) / 1000;
+    for case in ["lasting", "recovered", "pending", "ended", "expired", "ticket", "namesake"] {
+        let time_ms = now_ms - if case == "expired" { 300_000 } else { 30_000 };
+        let severity = if case == "ticket" { case } else { "page" };
+        let state = if case == "pending" { case } else { "firing" };
+        let labels =
+            [("alertstate", state), ("alertname", "A"), ("case", case), ("severity", severity), ("empty", "{{ $labels.missing }}")];
+        let value = |value| if case == "ended" { stale_nan() } else { value };
+        node.write([
+            sample("ALERTS", &labels, time_ms, value(1.0)),
+            sample("ALERTS_FOR_STATE", &labels[1..], time_ms, value(active_s as f64)),
+        ])
+        .await;
+    }
+    node.write([sample("long", &[("case", "lasting")], now_ms, 7.0), sample("short", &[("case", "namesake")], now_ms, 1.0)]).await;
+    ruler.put("n", NAMESAKES).await;
+    let importing = ImportedHistory::Since(now_ms - 2 * HOUR_MS);
+    for (history, expected) in [(importing, &["lasting NaN", "recovered NaN"][..]), (ImportedHistory::Complete, &["lasting 7"])] {
+        node.services.rules.set_imported_history(history);
+        sleep(Duration::from_secs(30)).await;
+        let alerts = ruler.firing("n", "A").await.alerts;
+        let mut texts: Vec<&str> = alerts.iter().map(|alert| alert.annotations["text"].as_str()).collect();
+        texts.sort_unstable();
+        assert_eq!(texts, expected);
+        for alert in &alerts {
+            assert_eq!(alert.lifecycle.active_at_ms, active_s * 1000);
+            assert!(alert.lifecycle.fired_at_ms.is_some_and(|fired_ms| fired_ms < now_ms + 30_000), "{alert:?}");
+        }
+        assert_eq!(ruler.routed().await.len(), expected.len() + 1);
+    }
+}
+
+/// Returns how many rules are up to date 20 s after an outage: one whose window has the gap, and one whose series has vanished in it.
+async fn running_after_an_outage(replacement: Option<Replacement>) -> usize {
+    let node = TestNode::start_as(replacement, &["--rules.evaluation-interval=1s"]).await;
+    node.services.rules.set_imported_history(ImportedHistory::Complete);
+    let rules = "groups: [{name: a, rules: [{record: a, expr: 'max_over_time(m[5m])'}]}, {name: b, rules: [{record: b, expr: gone}]}]";
+    node.define(Some("n"), rules).await;
+    let scrape = async |names: &[&str]| {
+        for _ in 0..20 {
+            sleep(Duration::from_secs(1)).await;
+            node.write(names.iter().map(|name| sample(name, &[], node.now_ms(), 1.0))).await;
+        }
+    };
+    scrape(&["m", "gone"]).await;
+    advance(Duration::from_secs(20)).await;
+    scrape(&["m"]).await;
+    node.query("last_over_time({__name__=~'a|b'}[5s])").await.len()
+}
+
+#[tokio::test(start_paused = true)]
+async fn rules_with_windows_or_vanished_series_run_after_an_outage_of_a_sole_server() {
+    assert_eq!(running_after_an_outage(Some(Replacement::default())).await, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rules_with_windows_or_vanished_series_are_held_after_an_outage_of_another_node() {
+    assert_eq!(running_after_an_outage(None).await, 0);
 }

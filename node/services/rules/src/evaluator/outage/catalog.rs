@@ -13,6 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug)]
 pub(super) struct RuleCatalog {
     pub(super) revision: u64,
+    /// Whether the rules run on one node that has taken the place of a Prometheus.
+    pub(super) is_sole_server: bool,
     pub(super) rules: Vec<CatalogRule>,
     /// The rules that write each metric.
     writers: BTreeMap<String, Vec<usize>>,
@@ -59,11 +61,13 @@ impl RuleCatalog {
                 rules.push(CatalogRule { group: id.clone(), key: rule.key, schedule: *schedule, inputs, producers });
             }
         }
-        Self { revision, rules, writers }
+        Self { revision, is_sole_server: false, rules, writers }
     }
 
-    /// Lets rules read windows with a gap in the middle, as Prometheus does after a restart.
-    pub(super) fn tolerate_inner_gaps(&mut self) {
+    /// Lets rules read windows with a gap in the middle, as Prometheus does. Each restart of a sole server leaves such a gap, which must
+    /// not delay its pages for a whole window.
+    pub(super) fn adapt_to_sole_server(&mut self) {
+        self.is_sole_server = true;
         for input in self.rules.iter_mut().flat_map(|rule| &mut rule.inputs).filter(|input| input.window.needed == NeededSamples::All) {
             input.window.needed = NeededSamples::Newest;
         }

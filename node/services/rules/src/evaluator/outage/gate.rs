@@ -44,13 +44,21 @@ pub(crate) struct SlotPlan {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SlotWait {
     #[error(
-        "waiting after an outage for the samples of {selector}: {behind} of {live} series have not reached its end; {}",
+        "waiting after an outage for the samples of {selector}: {}; {}",
+        missing_text(*behind, *live),
         deadline_ms.map_or_else(|| "writes still fail".to_owned(), |ms| format!("the wait ends at {} unless a backlog arrives", format_time(ms)))
     )]
     Samples { selector: String, behind: u64, live: u64, deadline_ms: Option<Timestamp> },
     /// The text omits the group, whose namespace the reader may not be allowed to see.
     #[error("waiting after an outage for another group, whose results this one reads")]
     Group { id: GroupId, sequence: u64 },
+}
+
+fn missing_text(behind: u64, live: u64) -> String {
+    match behind {
+        0 => "samples that are due may still arrive".to_owned(),
+        _ => format!("{behind} of {live} series have not reached its end"),
+    }
 }
 
 /// One slot that is due.
@@ -144,8 +152,11 @@ impl Gate<'_> {
     }
 
     async fn catalog(&self) -> Result<Arc<RuleCatalog>, CallError> {
+        let is_sole_server = self.node.local.config().replacement.is_some() && self.node.peers.others().is_empty();
         let mut cached = self.recovery().catalog.lock().await;
-        if let Some(catalog) = cached.clone().filter(|catalog| catalog.revision == self.revision) {
+        if let Some(catalog) =
+            cached.clone().filter(|catalog| catalog.revision == self.revision && catalog.is_sole_server == is_sole_server)
+        {
             return Ok(catalog);
         }
         let revision = self.revision;
@@ -155,9 +166,8 @@ impl Gate<'_> {
         let lookback_ms = millis(self.node.local.config().query.lookback_delta);
         let catalog = self.node.local.compute(move || RuleCatalog::new(&workspace, revision, &groups, lookback_ms)).await;
         let mut catalog = catalog.map_err(CallError::unavailable)?;
-        // Each restart of a single server leaves a gap, which must not delay its pages for a whole window.
-        if self.node.local.config().replacement.is_some() {
-            catalog.tolerate_inner_gaps();
+        if is_sole_server {
+            catalog.adapt_to_sole_server();
         }
         Ok(Arc::clone(cached.insert(Arc::new(catalog))))
     }

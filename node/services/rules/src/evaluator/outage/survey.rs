@@ -18,6 +18,10 @@ const STALL_MS: i64 = 30_000;
 const FILL_MS: i64 = 10_000;
 /// Writes can succeed this long before the end of an outage is observed.
 const DETECTION_MS: i64 = 10_000;
+/// A sole server waits for the next scrape of a series, but for no longer interval than this.
+const SCRAPE_WAIT_MS_MAX: i64 = 60_000;
+/// The time that it allows for discovery and for the scrape itself, and between the parts of a backlog.
+const SCRAPE_SLACK_MS: i64 = 10_000;
 
 /// The time of a stored sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,6 +45,8 @@ pub(super) struct Survey {
     /// From the start of the first outage whose backlog may still arrive to the end of the last.
     recent: Outage,
     pub(super) read_ms: Timestamp,
+    /// Whether the node has taken the place of a Prometheus alone. Like that, it does not wait for the backoff of senders.
+    pub(super) is_sole_server: bool,
     /// The number of series that were live, and of those among them that have not reached the end of the outage.
     pub(super) live: u64,
     pub(super) behind: u64,
@@ -80,6 +86,7 @@ impl Survey {
             outages: outages.to_vec(),
             recent,
             read_ms,
+            is_sole_server: false,
             live: 0,
             behind: 0,
             due_ms: Timestamp::MAX,
@@ -143,8 +150,12 @@ impl Survey {
     /// When the wait ends, unless a backlog arrives. `None` while the outage lasts.
     pub(super) fn deadline_ms(&self) -> Option<Timestamp> {
         let end_ms = Some(self.recent.end_ms).filter(|end_ms| *end_ms != Outage::ONGOING)?;
-        let returned_ms = end_ms + self.recent.backoff_ms() + self.step_ms;
-        Some(returned_ms.max(self.progress_ms() + STALL_MS).min(end_ms + WAIT_MS_MAX))
+        let deadline_ms = if self.is_sole_server {
+            (end_ms + self.step_ms.min(SCRAPE_WAIT_MS_MAX)).max(self.progress_ms()) + SCRAPE_SLACK_MS
+        } else {
+            (end_ms + self.recent.backoff_ms() + self.step_ms).max(self.progress_ms() + STALL_MS)
+        };
+        Some(deadline_ms.min(end_ms + WAIT_MS_MAX))
     }
 
     /// Whether no more samples are waited for.

@@ -78,7 +78,8 @@ impl Surveys {
         let began = Instant::now();
         let _permit = self.reads.acquire().await;
         let now_ms: Timestamp = request.node.metadata.time().latest();
-        let empty = Survey::new(request.outages, now_ms, previous.as_deref());
+        let mut empty = Survey::new(request.outages, now_ms, previous.as_deref());
+        empty.is_sole_server = request.catalog.is_sole_server;
         let survey = match read(request, matchers, empty.clone()).await {
             Err(error) if request.outages.iter().all(|outage| now_ms >= outage.end_ms + WAIT_MS_MAX) => {
                 let workspace = &request.scope.workspace.record.id;

@@ -44,6 +44,18 @@ fn the_wait_lasts_while_a_backlog_arrives_and_is_bounded() {
 }
 
 #[test]
+fn a_sole_server_waits_for_one_scrape_of_a_vanished_series_however_long_it_was_down() {
+    for down_s in (130..1000).step_by(90) {
+        for step_s in [1, 15, 60, 120] {
+            let outage = Outage { end_ms: OUTAGE.start_ms + down_s * 1000, ..OUTAGE };
+            let vanished = [3, 2, 1].map(|steps| outage.start_ms - steps * step_s * 1000).to_vec();
+            let found = Survey { is_sole_server: true, ..survey(outage, outage.end_ms / 1000, None, &[vanished]) };
+            assert_eq!(found.deadline_ms(), Some(outage.end_ms + (step_s.min(60) + 10) * 1000));
+        }
+    }
+}
+
+#[test]
 fn ended_series_leave_the_outage_unknown_and_replaced_ones_a_gap() {
     let arrivals = |survey: Survey| [1000, 1300, 1610, 1700].map(|end_s| survey.arrival(minute_before(end_s)) == Arrival::Complete);
     assert_eq!(arrivals(final_survey(|_| vec![times(500..=1000)])), [true, false, true, true]);
