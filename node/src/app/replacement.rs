@@ -20,6 +20,7 @@ const DIRECTORY_CHECK: Duration = Duration::from_secs(30);
 
 /// Runs until dropped.
 pub(super) async fn run(node: Arc<ApiHandle>, shared: Shared, replacement: Replacement) {
+    ingest::metrics::create_scrape_counters(&node.cluster().config().scrape.workspace);
     // A snapshot would lack history before the import has ended, and a day that the size limit has dropped cannot be imported.
     history::run(&node, &shared, &replacement).await;
     tokio::join!(

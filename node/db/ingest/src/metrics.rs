@@ -56,6 +56,13 @@ pub fn count_discarded(workspace: &str, reason: &'static str, samples: u64) {
     counter!(DISCARDED_SAMPLES, "workspace" => workspace.to_owned(), "reason" => reason).increment(samples);
 }
 
+/// Creates the counters of refused scraped samples, so that `rate` sees their first step.
+pub fn create_scrape_counters(workspace: &str) {
+    for name in [SCRAPED_DUPLICATES, SCRAPED_OUT_OF_ORDER, SCRAPED_OUT_OF_BOUNDS] {
+        counter!(name, "workspace" => workspace.to_owned()).increment(0);
+    }
+}
+
 /// Counts the samples of a scrape that a shard refused for their time.
 pub(crate) fn count_refused_scraped(workspace: &str, verdict: &PartVerdict) {
     for (kind, samples) in Refusal::ALL.into_iter().zip(verdict.rejected).filter(|(_, samples)| *samples > 0) {

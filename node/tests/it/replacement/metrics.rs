@@ -17,7 +17,8 @@ const POSITIVE: &str = "rule_group_last_duration_seconds rule_group_last_evaluat
     target_scrapes_exceeded_sample_limit_total tsdb_head_samples_appended_total tsdb_head_max_time_seconds \
     tsdb_lowest_timestamp_seconds tsdb_wal_storage_size_bytes tsdb_head_series target_scrapes_sample_duplicate_timestamp_total";
 const ZERO: &str = "notifications_queue_length tsdb_compactions_failed_total tsdb_checkpoint_creations_failed_total \
-    tsdb_size_retentions_total target_scrapes_exceeded_native_histogram_bucket_limit_total";
+    tsdb_size_retentions_total target_scrapes_exceeded_native_histogram_bucket_limit_total \
+    target_scrapes_sample_out_of_bounds_total";
 
 fn sum(port: u16, name: &str) -> Option<f64> {
     let (_, text) = get(port, "/metrics")?;
@@ -84,4 +85,9 @@ scrape_configs:
         assert_eq!(both(name), Some([0.0; 2]), "{name}");
     }
     assert!(status(&node).contains("a Thanos sidecar uploads") && status(&node).contains("is still running"));
+    let failed_syncs = sum(port, "target_sync_failed_total");
+    write(&dir, "prometheus.yml", &format!("{configuration}- {{job_name: added, {target}}}\n"));
+    eventually("another pool makes the invalid target count again", || {
+        (sum(port, "target_sync_failed_total") > failed_syncs).then_some(())
+    });
 }

@@ -77,7 +77,6 @@ impl MechanismDraft {
         let Some(groups) = &self.groups else { return if self.is_waiting() { Progress::Waiting } else { Progress::Failed } };
         let (entries, _) = self.relabeled.get_or_init(|| {
             let mut targets = scrape_config::target::targets(job, groups.iter().map(|group| &**group));
-            crate::metrics::scrapes::count_invalid_targets(workspace, targets.errors.len());
             let active = std::mem::take(&mut targets.active).into_iter();
             (active.map(|target| Shared::from(Entry::new(workspace, self.key, target))).collect(), targets)
         });
@@ -128,6 +127,9 @@ impl Draft {
             faulty_pools += usize::from(draft.origin == Origin::File && !messages.is_empty() || draft.lacks_kubernetes());
             problems.extend(messages.into_iter().map(|message| Problem { subject: name.clone(), message }));
         }
+        // As in Prometheus, each update counts the errors of all pools again. The first count precedes the first scrape of the counter.
+        let errors = self.pools.iter().flat_map(PoolDraft::relabeled).map(|targets| targets.errors.len()).sum();
+        crate::metrics::scrapes::count_invalid_targets(&self.workspace, errors);
         (merge::pools(defined, &self.known, previous), Findings { problems, pools: self.pools, faulty_pools })
     }
 }

@@ -35,7 +35,7 @@ pub(super) fn describe() {
     describe_gauge!(SPOOL_BYTES, "Size of the scrapes that wait on disk for the end of an outage, by workspace.");
     describe_counter!(DISCOVERY_FAILURES, "Failures of service discovery, on the node that leads the workspace.");
     describe_counter!(REFRESH_FAILURES, "Failed refreshes of discovery other than Kubernetes, without labels.");
-    describe_counter!(INVALID_TARGETS, "Errors about invalid targets, counted at each change of their pool.");
+    describe_counter!(INVALID_TARGETS, "Errors about invalid targets, counted at each update of any pool.");
     describe_counter!(OVER_TARGETS, "Scrapes that failed because of `target_limit`.");
     describe_counter!(OVER_LABELS, "Scrapes that failed because of a limit of labels.");
     describe_counter!(OVER_BODY_SIZE, "Scrapes that failed because of the size of their body.");
