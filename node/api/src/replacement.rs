@@ -69,7 +69,7 @@ impl ReplacementState {
 /// Answers `/-/quit`.
 pub(crate) fn quit(node: &ApiHandle) -> Response {
     if !node.cluster().config().replacement.as_ref().is_some_and(|replacement| replacement.may_quit) {
-        return plain(StatusCode::FORBIDDEN, "`flotilla prometheus` accepts this request only with --web.enable-lifecycle");
+        return plain(StatusCode::NOT_FOUND, "404 page not found");
     }
     node.replacement().quit.notify_one();
     respond::text(StatusCode::OK, "Requesting termination... Goodbye!")

@@ -20,7 +20,8 @@ use std::path::{Path, PathBuf};
 const SWITCHES: &str = "web.enable-admin-api web.enable-lifecycle web.enable-remote-write-receiver web.enable-otlp-receiver agent \
     config.auto-reload auto-gomaxprocs auto-gomemlimit storage.tsdb.no-lockfile storage.tsdb.allow-overlapping-blocks \
     storage.tsdb.allow-overlapping-compaction storage.tsdb.wal-compression storage.agent.wal-compression storage.agent.no-lockfile \
-    alertmanager.drain-notification-queue-on-shutdown scrape.adjust-timestamps confirm-retention-size";
+    alertmanager.drain-notification-queue-on-shutdown scrape.adjust-timestamps confirm-retention-size web.enable-quit \
+    alertmanager.label-metrics";
 /// The flags with a value that are translated here. The others with a meaning are settings of `serve` too.
 const TRANSLATED: &str = "config.file storage.tsdb.path storage.tsdb.retention storage.tsdb.retention.time web.config.file \
     storage.tsdb.retention.size web.external-url web.route-prefix rules.alert.for-outage-tolerance rules.alert.for-grace-period";
@@ -173,6 +174,8 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
         (Changes { remote_write, otlp, reload: take("web.enable-lifecycle", "") }, take("web.enable-admin-api", ""));
 
     let is_size_confirmed = take("confirm-retention-size", "");
+    let may_quit = take("web.enable-quit", "");
+    let labels_alertmanagers = take("alertmanager.label-metrics", "");
 
     let flags = &mut serve.flags;
     let is_given = |flags: &base::config::Flags, setting: &Setting| flags.get(setting).is_some() || is_set(&setting.env_name());
@@ -186,8 +189,12 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
     let size_bytes = size_limit::read(sorted.value(size_limit::FLAG), &config_file, &data, &mut warnings)?;
     let reserve_bytes = volume_bytes(&data).and_then(|volume| reduced_reserve_bytes(volume, size_bytes));
     let has_rpc_address = joins || is_given(flags, &s::RPC_LISTEN_ADDRESS) || is_given(flags, &s::RPC_ADVERTISE_ADDRESS);
-    // With a limit of size alone, Prometheus has none of time.
-    let initial_ms = retention_ms.unwrap_or(if size_bytes.is_some() { RETENTION_DAYS_MAX * DAY_MS } else { RETENTION_MS_DEFAULT });
+    // With a limit of size alone, Prometheus has none of time. The default of `serve` applies, because a cluster has no limit of size.
+    let has_size = size_bytes.is_some() || size_limit::is_given(sorted.value(size_limit::FLAG), &config_file);
+    let initial_ms = retention_ms.or((!has_size).then_some(RETENTION_MS_DEFAULT));
+    if initial_ms.is_none() {
+        warnings.push(format!("samples are kept for at most {} unless --storage.tsdb.retention.time is set", s::STORAGE_RETENTION.default));
+    }
     let (features, unknown): (Vec<&str>, Vec<&str>) =
         sorted.features.iter().map(String::as_str).partition(|name| QueryFeatures::parse(name).is_ok());
     let external_url = sorted.value("web.external-url").filter(|url| url.contains("://"));
@@ -204,7 +211,7 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
         (&s::WEB_LISTEN_ADDRESS, Some(":9090".to_owned())),
         (&s::WEB_EXTERNAL_URL, external_url.map(str::to_owned)),
         (&s::WEB_ENABLE_ADMIN_API, has_admin_api.then(|| "true".to_owned())),
-        (&s::STORAGE_RETENTION, Some(model::time::format_duration(initial_ms))),
+        (&s::STORAGE_RETENTION, initial_ms.map(model::time::format_duration)),
         (&s::STORAGE_MIN_FREE, reserve_bytes.map(|bytes| bytes.to_string())),
         (&s::QUERY_ENABLE_FEATURE, Some(features.join(","))),
     ];
@@ -236,7 +243,8 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
         alert_restore: sorted.alert_restore()?,
         size_limit: size_bytes.map(|bytes| SizeLimit { bytes, is_confirmed: is_size_confirmed }),
         users_file: sorted.value("web.config.file").map(PathBuf::from),
-        may_quit: changes.reload,
+        may_quit,
+        labels_alertmanagers,
         default_rpc_address: Address::parse(s::RPC_LISTEN_ADDRESS.default).ok().filter(|_| !has_rpc_address),
     };
     Ok(Translation { serve, replacement, warnings })

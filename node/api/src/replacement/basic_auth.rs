@@ -1,4 +1,4 @@
-//! The `basic_auth_users` of `--web.config.file`. As in Prometheus, they guard every route, and the file is read for each request.
+//! The `basic_auth_users` of `--web.config.file`. As in Prometheus, they guard every route, and a change applies to the next request.
 
 use crate::http::error::plain;
 use axum::Router;
@@ -15,7 +15,6 @@ use std::collections::{BTreeMap, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use yaml::{Dialect, Node};
 
 const SECTION: &str = "basic_auth_users";
@@ -55,12 +54,14 @@ pub enum UsersError {
     AccessControl,
 }
 
-/// Returns the hash of each user's password. Blocks.
-fn read_users(path: &Path, has_access_control: bool) -> Result<BTreeMap<String, String>, UsersError> {
+/// The hash of each user's password.
+type PasswordHashes = BTreeMap<String, String>;
+
+fn parse_users(text: &[u8], has_access_control: bool) -> Result<PasswordHashes, UsersError> {
     fn entries(node: &Node) -> Result<&[yaml::Entry], UsersError> {
         node.as_mapping().or(node.is_null().then_some(&[])).ok_or(UsersError::NotAMapping)
     }
-    let root = yaml::parse(&std::fs::read(path)?, Dialect::Standard)?.root;
+    let root = yaml::parse(text, Dialect::Standard)?.root;
     fn has_section(node: &Node) -> bool {
         node.as_mapping().unwrap_or_default().iter().any(|entry| &*entry.key == SECTION || has_section(&entry.value))
     }
@@ -80,14 +81,27 @@ fn read_users(path: &Path, has_access_control: bool) -> Result<BTreeMap<String, 
     if has_access_control && !users.is_empty() { Err(UsersError::AccessControl) } else { Ok(users) }
 }
 
+/// Whether an invalid file is meant to have users.
+fn mentions_users(text: &[u8]) -> bool {
+    String::from_utf8_lossy(text).lines().filter_map(|line| line.split('#').next()).any(|line| line.contains("basic_auth"))
+}
+
+/// The file as it was last read.
+#[derive(Debug, Default)]
+struct UsersFile {
+    /// `None` if it could not be read.
+    text: Option<Vec<u8>>,
+    /// `None` if it is not known who may pass.
+    users: Option<Arc<PasswordHashes>>,
+    /// Whether it has had users since the start. A file that is being rewritten can be empty for a moment.
+    had_users: bool,
+}
+
 #[derive(Debug, Default)]
 struct UserGuard {
     path: PathBuf,
     has_access_control: bool,
-    /// Whether the file had users when it was last valid.
-    had_users: AtomicBool,
-    /// Whether the last read failed, which is logged once.
-    is_invalid: AtomicBool,
+    file: Mutex<UsersFile>,
     /// The digests of hashes with their correct passwords.
     verified: Mutex<HashSet<Vec<u8>>>,
     /// Limits guessing to one core.
@@ -99,8 +113,10 @@ struct UserGuard {
 /// # Errors
 /// See [`UsersError`].
 pub fn guard(router: Router, path: &Path, has_access_control: bool) -> Result<Router, UsersError> {
-    let has_users = !read_users(path, has_access_control)?.is_empty();
-    let guard = Arc::new(UserGuard { path: path.to_owned(), has_access_control, had_users: has_users.into(), ..UserGuard::default() });
+    let text = std::fs::read(path)?;
+    let users = parse_users(&text, has_access_control)?;
+    let file = Mutex::new(UsersFile { text: Some(text), had_users: !users.is_empty(), users: Some(Arc::new(users)) });
+    let guard = Arc::new(UserGuard { path: path.to_owned(), has_access_control, file, ..UserGuard::default() });
     Ok(router.layer(map_request(move |request| Arc::clone(&guard).admit(request))))
 }
 
@@ -118,21 +134,30 @@ impl UserGuard {
     }
 
     /// Returns `None` if it is not known who may pass. Blocks.
-    fn users(&self) -> Option<BTreeMap<String, String>> {
-        let result = read_users(&self.path, self.has_access_control);
-        let was_invalid = self.is_invalid.swap(result.is_err(), Ordering::Relaxed);
-        match &result {
-            Ok(users) => self.had_users.store(!users.is_empty(), Ordering::Relaxed),
-            // A file with only TLS settings is not needed after the start.
-            Err(UsersError::Io(_)) if !self.had_users.load(Ordering::Relaxed) => return Some(BTreeMap::new()),
-            Err(error) if !was_invalid => tracing::error!(path = %self.path.display(), %error, "--web.config.file is invalid"),
-            Err(_) => {}
+    fn users(&self) -> Option<Arc<PasswordHashes>> {
+        let read = std::fs::read(&self.path);
+        let mut file = self.file.lock();
+        if read.as_ref().ok() == file.text.as_ref() {
+            return file.users.clone();
         }
-        result.ok()
+        file.text = read.as_ref().ok().cloned();
+        file.users = match read.map_err(UsersError::from).and_then(|text| parse_users(&text, self.has_access_control)) {
+            Ok(users) => {
+                file.had_users |= !users.is_empty();
+                Some(Arc::new(users))
+            }
+            Err(error) => {
+                tracing::error!(path = %self.path.display(), %error, "--web.config.file is invalid");
+                // A file with only TLS settings is not needed after the start.
+                let is_needed = file.had_users || file.text.as_deref().is_some_and(mentions_users);
+                (!is_needed).then(Arc::default)
+            }
+        };
+        file.users.clone()
     }
 
     /// `credentials` are a name, a colon and a password.
-    async fn verify(&self, users: &BTreeMap<String, String>, credentials: &[u8]) -> bool {
+    async fn verify(&self, users: &PasswordHashes, credentials: &[u8]) -> bool {
         let Some(colon) = credentials.iter().position(|byte| *byte == b':') else { return false };
         let own_hash = str::from_utf8(&credentials[..colon]).ok().and_then(|name| users.get(name));
         // An unknown user takes as long as a wrong password.

@@ -73,7 +73,7 @@ pub(super) async fn dispatch(
         }
         E::ShardDigest => digest_api::answer(node, part("shard")).await.into_response(),
         E::ReloadConfiguration => Box::pin(admin::reload_api::reload(node)).await,
-        E::Quit | E::Snapshot if node.cluster().config().replacement.is_none() => plain(StatusCode::NOT_FOUND, "404 page not found"),
+        E::Snapshot if node.cluster().config().replacement.is_none() => plain(StatusCode::NOT_FOUND, "404 page not found"),
         E::Quit => replacement::quit(node),
         E::Snapshot => replacement::snapshot(node).await.into_response(),
         E::AllQueries => active_api::list(node, None),

@@ -110,7 +110,9 @@ fn missing_flag(changes: Changes, route: &Route, method: &Method) -> Option<&'st
     match route.endpoint {
         Endpoint::RemoteWrite => (!changes.remote_write).then_some("--web.enable-remote-write-receiver"),
         Endpoint::Otlp(_) => (!changes.otlp).then_some("--web.enable-otlp-receiver"),
-        Endpoint::ReloadConfiguration | Endpoint::Quit => (!changes.reload).then_some("--web.enable-lifecycle"),
+        Endpoint::ReloadConfiguration => (!changes.reload).then_some("--web.enable-lifecycle"),
+        // It checks --web.enable-quit itself.
+        Endpoint::Quit => None,
         // These check --web.enable-admin-api themselves.
         _ if route.path.contains("/admin/tsdb/") => None,
         _ if method.is_safe() || route.action.is_none_or(auth::Action::is_read) => None,

@@ -48,7 +48,8 @@ fn flags_keep_their_meaning_and_those_without_effect_are_named_once() {
             alert_restore,
             size_limit: None,
             users_file: None,
-            may_quit: true,
+            may_quit: false,
+            labels_alertmanagers: false,
             default_rpc_address: Some(Address::new("127.0.0.1", 9481)),
         }
     );
@@ -57,7 +58,7 @@ fn flags_keep_their_meaning_and_those_without_effect_are_named_once() {
 }
 
 #[test]
-fn a_size_limit_is_read_as_by_prometheus_and_lifts_the_default_retention() {
+fn a_size_limit_is_read_as_by_prometheus_and_leaves_the_retention_of_serve() {
     let dir = tempfile::tempdir().unwrap();
     let limit = |flag: &str, retention: &str| {
         std::fs::write(dir.path().join("p.yml"), format!("storage: {{tsdb: {{retention: {{{retention}}}}}}}")).unwrap();
@@ -71,8 +72,9 @@ fn a_size_limit_is_read_as_by_prometheus_and_lifts_the_default_retention() {
     assert!(limit("10", "").unwrap_err().contains("512MB") && limit("", "percentage: 101").unwrap_err().contains("0 to 100"));
     std::fs::write(dir.path().join("identity.json"), "").unwrap();
     assert_eq!(limit("10", ""), Ok(None));
-    let longest = model::time::format_duration(RETENTION_DAYS_MAX * DAY_MS);
-    assert!(settings("--storage.tsdb.retention.size=1GB").contains(&format!("retention={longest} ")));
+    for size in ["1GB", "0B"] {
+        assert!(!settings(&format!("--storage.tsdb.retention.size={size}")).contains("retention"));
+    }
 }
 
 #[test]

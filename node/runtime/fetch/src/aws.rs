@@ -30,6 +30,10 @@ pub struct AwsAccess {
     region: Option<String>,
     sts_endpoint: Option<String>,
     chain: Option<DefaultChain>,
+    /// Whether the credentials are those of `chain`.
+    uses_chain: bool,
+    /// Whether the node has `--aws.credentials=instance-role`.
+    has_instance_role: bool,
     /// What is asked for the region of the instance.
     instance: Option<CredentialSource>,
 }
@@ -52,7 +56,12 @@ impl AwsAccess {
             sts_endpoint: sts_endpoint.clone(),
         });
         let own = |source| Arc::new(Provider::new(source, Arc::clone(clock)));
-        let of_chain = || chain.clone().map(|chain| own(CredentialSource::DefaultChain(Box::new(chain))));
+        let has_instance_role = matches!(of_node, Some(CredentialSource::InstanceRole { .. }));
+        let mut uses_chain = false;
+        let mut of_chain = || {
+            uses_chain = true;
+            chain.clone().map(|chain| own(CredentialSource::DefaultChain(Box::new(chain))))
+        };
         let provider = match (&identity.keys, of_node, profile) {
             (Some((id, secret)), ..) => Ok(own(CredentialSource::Keys(id.clone(), SecretText::new(secret.expose().to_owned())))),
             (None, Some(source), None) => Ok(Provider::of(&source)),
@@ -60,18 +69,23 @@ impl AwsAccess {
             (None, None, None) => of_chain().ok_or(AwsError::NoCredentials),
             (None, _, Some(_)) => of_chain().ok_or(AwsError::NoProfiles),
         };
-        Self { provider, region, sts_endpoint, chain, instance }
+        Self { provider, region, sts_endpoint, chain, uses_chain, has_instance_role, instance }
     }
 
-    /// Returns the region of the entry, or else of the default chain.
+    /// Returns the region of the entry, or else of the default chain, unless the node is set to use that of its instance.
     ///
     /// # Errors
     /// A file of the chain cannot be read.
     pub async fn region(&self) -> Result<Option<String>, CredentialsError> {
         match &self.chain {
-            Some(chain) => Box::pin(chain.region()).await,
-            None => Ok(self.region.clone()),
+            Some(chain) if self.uses_chain || !self.has_instance_role => Box::pin(chain.region()).await,
+            _ => Ok(self.region.clone()),
         }
+    }
+
+    /// Returns the region that precedes `--aws.region` in signatures. That of the default chain comes only with its credentials.
+    async fn signing_region(&self) -> Result<Option<String>, CredentialsError> {
+        if self.uses_chain { self.region().await } else { Ok(self.region.clone()) }
     }
 
     /// Returns the region of this EC2 instance, or `None` if the node may not ask for it.

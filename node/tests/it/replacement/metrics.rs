@@ -64,7 +64,7 @@ scrape_configs:
         "--storage.tsdb.retention.time=9d",
         "--query.max-concurrency=7",
     ];
-    let node = Node::prometheus(dir.path(), port, &[&flags[..], &["--storage.tsdb.path=."]].concat());
+    let node = Node::prometheus(dir.path(), port, &[&flags[..], &["--storage.tsdb.path=.", "--alertmanager.label-metrics"]].concat());
     let mut command = Command::new(peers::program("prometheus"));
     command.current_dir(&dir).args(flags).args(["--storage.tsdb.path=data", &format!("--web.listen-address=127.0.0.1:{}", port + 2)]);
     let _prometheus = Server::spawn(&mut command);

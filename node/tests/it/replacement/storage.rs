@@ -69,7 +69,7 @@ fn a_node_starts_on_a_snapshot_and_no_rule_sees_a_part_of_its_history() {
     let dir = tempfile::tempdir().unwrap();
     let port = free_ports(2);
     let mut node = with_history(&dir, port);
-    assert_eq!(request(port, "POST", "/-/quit", "").unwrap().0, 403);
+    assert_eq!(request(port, "POST", "/-/quit", "").unwrap().0, 404);
     let path = snapshot(port);
     node.stop();
 

@@ -17,6 +17,10 @@ async fn basic_auth_users_guard_every_route_and_follow_their_file() {
     write(&dir, "prometheus.yml", GLOBAL);
     write(&dir, "web.yml", "");
     let mut node = Node::prometheus(dir.path(), port, &["--web.config.file=web.yml", "--web.route-prefix=/p", "--auth=off"]);
+    for (text, expected) in [("{", 200), ("other: 1 # basic_auth_users", 200), ("basic_auth_users: {", 500), ("[]", 200)] {
+        write(&dir, "web.yml", text);
+        assert_eq!(get(port, "/-/healthy").unwrap().0, expected, "{text}");
+    }
     let users = |hash: &str| write(&dir, "web.yml", &format!("\u{feff}basic_auth_users:\r\n  ann: {hash}\r\n"));
     users(HASHES[0]);
     let paths = api::routes::all().map(|route| route.path).chain(["/ui/", "/p/metrics", "/p", "/graph", "/missing"]);
@@ -65,7 +69,7 @@ fn a_server_beside_another_needs_only_its_own_http_port_and_quits_on_request() {
     let port = free_ports(1);
     write(&dir, "prometheus.yml", GLOBAL);
     for _ in 0..2 {
-        let flags = ["prometheus", &format!("--web.listen-address=127.0.0.1:{port}"), "--web.enable-lifecycle"];
+        let flags = ["prometheus", &format!("--web.listen-address=127.0.0.1:{port}"), "--web.enable-quit"];
         let mut node = Node::serving(Server::spawn(flotilla().current_dir(&dir).args(flags)), port);
         assert_eq!(value(port, "absent(missing)"), "1");
         eventually("the node is healthy", || status(&node).contains("\"healthy\"").then_some(()));

@@ -66,7 +66,8 @@ async fn the_file_of_the_operator_gets_the_credentials_of_the_environment_and_a_
         consul(&servers, "own", "token: of-entry, namespace: own"),
         ["role", "process", "cycle", "sso", "absent"].map(|name| ec2(&servers, name, &format!("profile: {name}"))).concat(),
         format!(
-            "rule_files: [rules.yml]\nremote_write: [{{url: '{url}/write', sigv4: {{}}, queue_config: {{batch_send_deadline: 1s}}}}]\n"
+            "rule_files: [rules.yml]\nremote_write: [{{url: '{url}/write', sigv4: {{}}, queue_config: {{batch_send_deadline: 1s}}}}, \
+             {{url: '{url}/keys', sigv4: {{access_key: OWN, secret_key: s}}, queue_config: {{batch_send_deadline: 1s}}}}]\n"
         ),
         format!("alerting: {{alertmanagers: [{{sigv4: {{}}, static_configs: [targets: ['{}']]}}]}}", url.trim_start_matches("http://")),
     ];
@@ -75,6 +76,7 @@ async fn the_file_of_the_operator_gets_the_credentials_of_the_environment_and_a_
     for words in [
         "DescribeInstances Credential=ENV/ /env-1/ec2/ of-env",
         "/write Credential=ENV/ /env-1/aps/ of-env",
+        "/keys Credential=OWN/ /us-east-1/aps/",
         "/api/v2/alerts Credential=ENV/ /env-1/aps/ of-env",
         "RoleArn=of-profile Credential=FILE/",
         "DescribeInstances Credential=ASSUMED/",

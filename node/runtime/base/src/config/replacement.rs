@@ -24,8 +24,10 @@ pub struct Replacement {
     pub size_limit: Option<SizeLimit>,
     /// `--web.config.file`, if its `basic_auth_users` decide on access.
     pub users_file: Option<PathBuf>,
-    /// `--web.enable-lifecycle`, which `/-/quit` needs whatever else clients may change.
+    /// `--web.enable-quit`, without which `/-/quit` does not exist.
     pub may_quit: bool,
+    /// `--alertmanager.label-metrics`, with which notifications are counted as in Prometheus.
+    pub labels_alertmanagers: bool,
     /// The default RPC address, if the node has no other and joins no cluster. It takes a free port while this one is in use.
     pub default_rpc_address: Option<Address>,
 }

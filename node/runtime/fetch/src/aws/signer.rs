@@ -70,7 +70,7 @@ impl Sigv4Signer {
         body: &'a [u8],
     ) -> BoxFuture<'a, Result<HeaderMap, SignError>> {
         Box::pin(async move {
-            let find = || async { self.access.region().await.map(|region| region.unwrap_or_else(|| self.default_region.clone())) };
+            let find = || async { self.access.signing_region().await.map(|region| region.unwrap_or_else(|| self.default_region.clone())) };
             let region = self.region.get_or_try_init(find).await?;
             let credentials = self.credentials(poster, region).await?;
             let url = egress::parse_url(url).ok_or(SignError::Malformed)?;

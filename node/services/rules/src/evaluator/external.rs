@@ -215,10 +215,11 @@ async fn drain(node: Arc<RulesHandle>, leader: Arc<Leader>, key: Key) {
     }
 }
 
-/// Under `flotilla prometheus`, each Alertmanager of `prometheus.yml` has its own counters, as the alerts of the Prometheus mixin expect.
+/// With `--alertmanager.label-metrics`, each Alertmanager of `prometheus.yml` has its own counters, as the Prometheus mixin expects.
 /// Those of an Alertmanager that has gone are removed.
 fn count_request(node: &RulesHandle, workspace: &str, key: &Key, alerts: u64, has_failed: bool) {
-    let discovered = node.definitions.watch_operator_alertmanagers(workspace).filter(|_| node.local.config().replacement.is_some());
+    let is_labelled = node.local.config().replacement.as_ref().is_some_and(|replacement| replacement.labels_alertmanagers);
+    let discovered = node.definitions.watch_operator_alertmanagers(workspace).filter(|_| is_labelled);
     let Some(discovered) = discovered else { return metrics::count_notifications(workspace, None, alerts, has_failed) };
     let mut counted = node.counted_alertmanagers.lock();
     let current: BTreeSet<String> = discovered.borrow().iter().map(|target| target.key().0).collect();
