@@ -7,6 +7,7 @@ use crate::client::Client;
 use crate::delivery::{Circumstances, Delivered, Delivery};
 use crate::handle::LastError;
 use crate::pace::{Pace, wait_for_predecessors};
+use crate::status::BARRIER_TIMEOUT;
 use db_client::shards::{LedShard, ShardError};
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
@@ -85,6 +86,11 @@ impl Sender {
     pub(crate) fn run(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let rounds = async {
+                // A new leader may not have applied the entries of its predecessor. It would begin a round that is already open, and count
+                // the refusals of its repeats as losses.
+                while !self.local.confirm(Instant::now() + BARRIER_TIMEOUT).await {
+                    sleep(ERROR_PAUSE).await;
+                }
                 let mut memory = Memory::default();
                 loop {
                     let error = Box::pin(self.step(&mut memory)).await.err().map(|error| error.to_string());

@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tsdb::forward::{self, Cause, Progress, Totals};
 
-const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 const RPC_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the status waits for shards to apply a change, or to elect a leader.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(4);
