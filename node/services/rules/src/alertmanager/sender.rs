@@ -272,14 +272,13 @@ impl Sender {
         let requests = Arc::clone(self.requests.lock().entry(key).or_insert_with(|| Arc::new(Semaphore::new(REQUESTS_MAX))));
         let mut turn = None;
         loop {
-            let render = async {
-                let permit = Arc::clone(&requests).acquire_owned().await.ok();
-                let message = self.render(delivery).await?;
-                self.confirm().await;
-                Ok((message, permit))
-            };
             let waited = |_| Failure::new("timed out behind other notifications to this integration", "contextDeadlineExceeded", false);
-            let (message, permit) = timeout_at(deadline.at(), render).await.map_err(waited).flatten()?;
+            let permit = timeout_at(deadline.at(), Arc::clone(&requests).acquire_owned()).await.map_err(waited)?.ok();
+            // Rendering has its own limits. After a timeout, each flush would repeat the slow message, and the others would fail behind it.
+            let began = Instant::now();
+            let message = self.render(delivery).await?;
+            deadline.regular += began.elapsed();
+            timeout_at(deadline.at(), self.confirm()).await.map_err(waited)?;
             let destination = Destination::of(key, &message);
             let Some(throttle) = self.throttles.find(destination).filter(|_| turn.is_none()) else {
                 return Ok(Prepared { message, destination, _permit: permit, _turn: turn });
