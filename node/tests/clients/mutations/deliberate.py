@@ -20,6 +20,7 @@ DIFFERENCES = [
     Difference("large heads", "^head of (600 x|1 x 100000)", flotilla="."),
     Difference("wrong headers", r"^encoding b'GZIP'|^header b'Content-Length: *'", flotilla="."),
     Difference("wrong headers", r"^chunks .*\\r\\n0\\r\\n.*(?<!\\r)\\n", flotilla="."),
+    Difference("wrong headers", r"^chunks .*\\r\\n0\\r\\n.*\\r\\n( |\\t)", flotilla="."),
     Difference("stray bytes", r'^(text|openmetrics) .*(["=]|(TYPE|HELP) )\\x00', flotilla="expected"),
     Difference("stray bytes", r"^text .*TYPE \S+(gauge|summary|histogram)", flotilla="expected a metric type"),
     Difference("stray bytes", r"^text .*#[^\\]*\\x00"),
@@ -29,6 +30,9 @@ DIFFERENCES = [
     Difference("tolerated headers", "^encoding b'GZIP'", prometheus="expected a valid start token"),
     Difference("tolerated text", r'^(text|openmetrics) .*"[a-z.]*\\x00', prometheus="expected (label|metric) name"),
     Difference("tolerated text", "^text ", prometheus=r'invalid metric type "( |\\t)'),
+    Difference("tolerated exemplars", r"^openmetrics .* # \{[^}]*\\x00", prometheus="expected label value"),
+    # Only the counter, whose type is encoded as 1800, has an exemplar.
+    Difference("tolerated exemplars", "^protobuf [0-9a-f]{18}1800", prometheus="proto: (LabelPair|Exemplar)"),
     Difference("trusted CAs", "^tls (?!.*forged).*(root=(ca|not-ca|client|unknown)|expired=root|(root|issuer)=sign)", prometheus="x509"),
     # Prometheus 3.14 does not have this check of version 3.5.
     Difference("older reference", "^protobuf ", prometheus="not a suffix"),

@@ -57,10 +57,8 @@ impl<'a> Resolver<'a> {
     /// Resolves a series of the body, whose labels are sorted.
     pub(super) fn scraped(&mut self, exposed: &[Pair<'_>], store: &mut LabelWriter) -> Result<(Fate, Stored), BodyError> {
         // As in Prometheus, a repeated label is no error if one of its values is empty, which sorts first, or if relabeling removes it.
-        let by_name = || exposed.chunk_by(|a, b| a.0 == b.0);
-        let mut repeated = by_name().filter(|same| same.len() > 1 && !same[0].1.is_empty()).map(|same| same[0].0);
-        let distinct: Vec<Pair<'_>> = by_name().map(|same| same[0]).collect();
-        let merged = merge(&distinct, self.target, self.job.settings.honor_labels);
+        let mut repeated = by_name(exposed).filter(|same| same.len() > 1 && !same[0].1.is_empty()).map(|same| same[0].0);
+        let merged = merge(exposed, self.target, self.job.settings.honor_labels);
         let merged: Vec<Pair<'_>> = merged.iter().map(|(name, value)| (&**name, *value)).collect();
         let relabelled = relabel(&self.job.relabel, &merged)?;
         match after(&relabelled, &merged).filter(|labels| !labels.is_empty()) {
@@ -124,10 +122,14 @@ impl<'a> Resolver<'a> {
     }
 }
 
-/// Adds the target's labels, and returns the labels that have a value, sorted.
+fn by_name<'s, 'l>(sorted: &'s [Pair<'l>]) -> impl Iterator<Item = &'s [Pair<'l>]> {
+    sorted.chunk_by(|a, b| a.0 == b.0)
+}
+
+/// Adds the target's labels, and returns the labels that have a value, sorted. A repeated label has its first value.
 fn merge<'l>(exposed: &[Pair<'l>], target: &'l Labels, honors_labels: bool) -> Vec<(Cow<'l, str>, &'l str)> {
     let (mut merged, mut clashing) = (Vec::with_capacity(exposed.len() + target.len()), Vec::new());
-    for &(name, value) in exposed.iter().filter(|(_, value)| !value.is_empty()) {
+    for (name, value) in by_name(exposed).map(|same| same[0]).filter(|(_, value)| !value.is_empty()) {
         if honors_labels || target.get(name).is_none() {
             merged.push((Cow::Borrowed(name), value));
         } else {
