@@ -12,9 +12,12 @@ import urllib.parse
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
+import yaml
 from control_plane import ADDRESS, ControlPlane
 from harness import TOOLS, Cluster, Process, free_address, query, request, wait_for
 from namespaces import SUBNET
+from test_chart import render
+from test_chart_scrape import files
 
 Json = dict[str, Any]
 Labels = dict[str, str]
@@ -238,6 +241,64 @@ class Roles(Case):
         settings = {"authorization": {"credentials": plane.token}, "tls_config": {"ca_file": str(plane.folder / "ca.crt")}}
         url = self.start_flotilla([job("some", {"role": "node", "selectors": selectors, "api_server": f"https://{ADDRESS}"} | settings)])
         self.assertEqual([labels["instance"] for labels in wait_for("the targets", lambda: dropped(url, "some"))], ["a1", "c1"])
+
+
+class Gateway(QuietHandler):
+    """Answers as a Pushgateway does, and at /probe as a blackbox exporter that shows its parameters."""
+
+    def do_GET(self) -> None:
+        url = urllib.parse.urlsplit(self.path)
+        parameters = ",".join(f'{name}="{value}"' for name, value in urllib.parse.parse_qsl(url.query))
+        pushed = 'pushed{job="a",instance=""} 1\npushed{job="b",instance="c",namespace="d"} 2\n'
+        self.send_response(200)
+        self.send_header("Content-Type", "text/plain; version=0.0.4")
+        self.end_headers()
+        self.wfile.write((f"probe_success{{{parameters}}} 1\n" if url.path == "/probe" else pushed).encode())
+
+
+class ChartJobs(Case):
+    """The community chart has two jobs for services with the annotation `probe`. The chart's reference names their substitutes."""
+
+    def series(self, url: str) -> list[Labels]:
+        wait_for("all series", lambda: len(get(url, "query", query="pushed or probe_success")["result"]) >= 3)
+        found = get(url, "query", query="pushed or probe_success")["result"]
+        return sorted((series["metric"] | {"value": series["value"][1]} for series in found), key=lambda labels: labels["job"])
+
+    def test_pushed_and_probed_series_are_those_of_jobs_for_the_annotation_probe(self) -> None:
+        gateway = ThreadingHTTPServer((POD_IP, 0), Gateway)
+        serve(gateway)
+        add_namespace("probed")
+        settings = {"scrape": "true", "honor_labels": "true", "port": str(gateway.server_port)}
+        annotations = {f"prometheus.io/{key}": value for key, value in settings.items()}
+        add_pod("probed", {"name": "gateway", "annotations": annotations}, POD_IP, [{"name": "main", "image": "demo"}])
+        for name, probe in {"gateway": "pushgateway", "site": "true"}.items():
+            metadata = {"name": name, "annotations": {"prometheus.io/probe": probe}}
+            plane.call("POST", "/api/v1/namespaces/probed/services", {"metadata": metadata, "spec": {"ports": [{"port": 80}]}})
+        scope = {"namespaces": {"names": ["probed"]}}
+
+        def service_job(name: str, probe: str, rules: list[Json]) -> Json:
+            keep = {"action": "keep", "source_labels": [f"{META}service_annotation_prometheus_io_probe"], "regex": probe}
+            address = {"target_label": "__address__", "replacement": f"{POD_IP}:{gateway.server_port}"}
+            return job(name, {"role": "service"} | scope, [keep, *rules, address]) | {"honor_labels": True}
+
+        def local(config: Json) -> list[Json]:
+            wanted = [one for one in config["scrape_configs"] if one["job_name"].startswith(("pods", "probes"))]
+            return [one | job(one["job_name"], one["kubernetes_sd_configs"][0] | scope, one["relabel_configs"]) for one in wanted]
+
+        copies = [{"source_labels": ["__address__"], "target_label": name, "replacement": "$1"} for name in ["__param_target", "instance"]]
+        probes = service_job("probes", "true", copies) | {"metrics_path": "/probe", "params": {"module": ["http_2xx"]}}
+        values = {"collection": {"cluster": "test", "extraScrapeConfigs": [probes]}}
+        nodes = yaml.safe_load(files(render(values | {"scrape": {"enabled": True}}))["kubernetes.yml"])
+        collector = render(values | {"collector": {"enabled": True}})["ConfigMap", "flotilla-collector"]["data"]["config.yml"]
+        # Prometheus stands in for the collector, whose receiver scrapes with its code.
+        receiver = yaml.safe_load(collector.replace("$$", "$"))["receivers"]["prometheus"]["config"]
+        urls = {"nodes": self.start_flotilla(local(nodes)), "collector": self.start_prometheus(local(receiver))}
+        wait_for("Prometheus to read its file", lambda: request(f"{urls['collector']}/-/ready")[0] == 200)
+        *pushed, probed = self.series(self.start_prometheus([service_job("pushgateway", "pushgateway", []), probes]))
+        expected = [{"namespace": "probed", "pod": "gateway", "node": "a1"} | labels for labels in pushed] + [probed]
+        for name, url in urls.items():
+            with self.subTest(name):
+                self.assertEqual(self.series(url), expected)
 
 
 class Scrapes(Case):
