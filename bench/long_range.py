@@ -15,7 +15,6 @@ import contextlib
 import hashlib
 import itertools
 import json
-import os
 import random
 import shutil
 import signal
@@ -25,7 +24,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from aged import DAY_S, call
+from aged import DAY_S, await_idle, call
 from cold import allocated_bytes, progress
 from launcher import BenchmarkError, Server, prepared, run_main, running, wait_for
 from sidebyside import HERE, select_servers
@@ -37,8 +36,6 @@ STEP_S = 12 * 3600
 AGE_DAYS = 2
 RESTART_DAYS = 7
 TIMEOUT_S = 1800
-IDLE_S = 15
-IDLE_CPU_SHARE = 0.02
 QUERIES = ("avg(avg_over_time(g[12h]))", "sum(rate(c[5m]))", "max(g)")
 COLD_QUERIES = {"one series": 'avg_over_time(g{instance="host-0"}[12h])', "all series": QUERIES[0]}
 
@@ -63,21 +60,6 @@ def configure(server: Server, **settings: int) -> None:
 def restart(server: Server) -> None:
     server.stop(signal.SIGTERM)
     server.start()
-
-
-def await_idle(server: Server) -> None:
-    """Waits until compaction has ended: the server creates no files and uses little CPU."""
-
-    def files() -> set[tuple[str, str]]:
-        return {(folder, name) for folder, _, names in os.walk(server.directory) for name in names}
-
-    def is_idle() -> bool:
-        cpu_before, files_before = server.cpu_seconds(), files()
-        time.sleep(IDLE_S)
-        return server.cpu_seconds() - cpu_before < IDLE_S * IDLE_CPU_SHARE and files() == files_before
-
-    if not wait_for(is_idle, TIMEOUT_S):
-        raise BenchmarkError(f"the server is still busy after {TIMEOUT_S} s")
 
 
 def query(server: Server, text: str, days: range) -> Any:

@@ -124,6 +124,11 @@ impl Runs {
 
     /// As [`Runs::untangle`], of a series that has more than plain floats.
     fn untangle_records(&mut self) {
+        let Samples { ts, records, .. } = &self.samples;
+        let has_only_histograms = ts.is_empty() && records.iter().all(|record| matches!(record.value, Value::Histogram(_)));
+        if has_only_histograms && records.is_sorted_by(|a, b| a.timestamp_ms < b.timestamp_ms) {
+            return;
+        }
         let mut all: Vec<(u64, Record)> = Vec::with_capacity(self.len());
         for (floats, records, log_index) in self.bounded() {
             let samples = self.samples.ts[floats.clone()].iter().zip(&self.samples.values[floats]);

@@ -74,7 +74,7 @@ impl Postings<'_> {
     pub(crate) fn intersects(self, with: &RoaringBitmap) -> bool {
         match self {
             Self::Listed(sids) => sids.iter().any(|sid| with.contains(*sid)),
-            Self::Bitmap(bitmap) => !bitmap.is_disjoint(with),
+            Self::Bitmap(bitmap) => first_shared(bitmap, with).is_some(),
         }
     }
 
@@ -83,9 +83,28 @@ impl Postings<'_> {
         match (self, among) {
             (Self::Listed(sids), among) => sids.iter().any(|sid| among.is_none_or(|among| among.contains(*sid)) && is_meant(*sid)),
             (Self::Bitmap(bitmap), None) => bitmap.iter().any(is_meant),
-            (Self::Bitmap(bitmap), Some(among)) => !bitmap.is_disjoint(among) && (bitmap & among).iter().any(is_meant),
+            (Self::Bitmap(bitmap), Some(among)) => {
+                first_shared(bitmap, among).is_some_and(|first| is_meant(first) || (bitmap & among).iter().skip(1).any(is_meant))
+            }
         }
     }
+}
+
+/// Returns the lowest series that is in both sets.
+///
+/// The series of a target have adjacent IDs, so a few jumps usually decide. An intersection walks through whole containers.
+fn first_shared(left: &RoaringBitmap, right: &RoaringBitmap) -> Option<u32> {
+    const JUMPS_MAX: usize = 8;
+    let mut candidate = left.min()?;
+    let last = left.max()?;
+    for _ in 0..JUMPS_MAX {
+        let in_right = right.range(candidate..).next().filter(|sid| *sid <= last)?;
+        candidate = left.range(in_right..).next()?;
+        if candidate == in_right {
+            return Some(candidate);
+        }
+    }
+    (left & right).min()
 }
 
 /// Which values of a label are meant.
@@ -315,6 +334,12 @@ pub(crate) fn names_into<S: Source>(
     }
     merged.end_source();
     Ok(())
+}
+
+/// Returns the number of values of the label names that `merged` lacks. [`names_into`] looks at no others.
+pub(crate) fn unlisted_name_values(source: &impl Source, merged: &Merged) -> u64 {
+    let is_unlisted = |name: &&str| merged.texts().binary_search_by(|text| text.as_str().cmp(name)).is_err();
+    source.names().filter(is_unlisted).map(|name| source.value_count(name)).sum()
 }
 
 fn rank(matcher: &Matcher) -> u8 {

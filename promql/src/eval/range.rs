@@ -72,6 +72,7 @@ pub(crate) fn stream<'p>(
     let windows = Windows::new(node.grid, argument.range_ms, argument.shift).reaching(argument.extended, lookback_ms);
     let rows = tile_series(node.grid.steps, evaluator.tile_bytes);
     let mut block = evaluator.blank(node.grid.steps, rows)?;
+    let mut histograms_bytes = 0;
     let inner = for_each_series(evaluator, argument, &mut |evaluator, mut meta, samples| {
         let before = block.len();
         let labels = meta.labels.clone();
@@ -87,7 +88,11 @@ pub(crate) fn stream<'p>(
         if block.len() > before && block.row(before).count() > 0 {
             annotate(evaluator, function, &labels, argument.span);
         }
-        if block.len() == rows {
+        if block.len() > before {
+            histograms_bytes += block.row(before).histograms.iter().map(|(_, histogram)| histogram_bytes(histogram)).sum::<usize>();
+        }
+        if block.len() == rows || histograms_bytes >= evaluator.tile_bytes {
+            histograms_bytes = 0;
             let full = std::mem::replace(&mut block, Block::new(node.grid.steps));
             match &mut all {
                 Some(all) => all.append(full.account(evaluator.budget)?),

@@ -1,5 +1,6 @@
 //! Series as `histogram_count` and its kin read them: without a look at the buckets later, so that resets are found on reading.
 
+use super::range::histogram::detect_reset;
 use super::{Evaluator, ViewSink};
 use crate::error::EvalError;
 use crate::plan::{Node, NodeKind, RangeInput};
@@ -60,6 +61,8 @@ fn seeks(node: &Node, after_ms: Timestamp, to_ms: Timestamp, series: SeriesView<
 fn detected(histograms: &[HistogramSample], seeks: Vec<Timestamp>) -> Vec<HistogramSample> {
     let (mut previous, mut seeks): (Option<&FloatHistogram>, _) = (None, seeks.into_iter().peekable());
     let mut copies = Vec::with_capacity(histograms.len());
+    // All threads would contend for the reference count of the default.
+    let no_bounds = FloatHistogram { custom_values: Vec::new().into(), ..FloatHistogram::default() };
     for sample in histograms {
         while seeks.next_if(|start_ms| *start_ms <= sample.timestamp_ms).is_some() {
             previous = None;
@@ -67,7 +70,7 @@ fn detected(histograms: &[HistogramSample], seeks: Vec<Timestamp>) -> Vec<Histog
         let FloatHistogram { mut counter_reset_hint, schema, count, sum, .. } = *sample.histogram;
         if !is_stale(sum) {
             counter_reset_hint = match (counter_reset_hint, previous) {
-                (CounterResetHint::Unknown, Some(previous)) if sample.histogram.detect_reset(previous) => CounterResetHint::Reset,
+                (CounterResetHint::Unknown, Some(previous)) if detect_reset(&sample.histogram, previous) => CounterResetHint::Reset,
                 (CounterResetHint::Unknown, Some(_)) => CounterResetHint::NotReset,
                 // The storage of Prometheus does not return a sender's hint of a reset, so only a comparison can find one.
                 (CounterResetHint::Reset, None) => CounterResetHint::Unknown,
@@ -75,7 +78,7 @@ fn detected(histograms: &[HistogramSample], seeks: Vec<Timestamp>) -> Vec<Histog
             };
             previous = Some(&sample.histogram);
         }
-        let histogram = Arc::new(FloatHistogram { counter_reset_hint, schema, count, sum, ..FloatHistogram::default() });
+        let histogram = Arc::new(FloatHistogram { counter_reset_hint, schema, count, sum, ..no_bounds.clone() });
         copies.push(HistogramSample { histogram, ..*sample });
     }
     copies

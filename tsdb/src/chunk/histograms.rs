@@ -31,6 +31,7 @@ const PAGE_CELLS_MAX: usize = 1 << 24;
 #[derive(Debug, Default)]
 pub(super) struct HistogramCoder {
     floats: FloatCoder,
+    /// The column that is being encoded, or all columns of the run that is being decoded.
     column: Vec<f64>,
     bytes: Vec<u8>,
 }
@@ -134,37 +135,29 @@ impl HistogramCoder {
         if columns(&layout) > reader.rest().len() || cells.saturating_mul(length) > CELLS_MAX.max(cells) {
             return Err(Corruption::new("more buckets than bytes"));
         }
-        let (positive, negative) = (layout.positive_buckets.len(), layout.negative_buckets.len());
-        let one = |at| -> Result<_, Corruption> { Ok(FloatHistogram { counter_reset_hint: hint(at)?, ..layout.clone() }) };
-        let mut run = (0..length).map(one).collect::<Result<Vec<_>, _>>()?;
-        self.read_column(reader, &mut run, |h| Some(&mut h.count))?;
-        self.read_column(reader, &mut run, |h| Some(&mut h.zero_count))?;
-        self.read_column(reader, &mut run, |h| Some(&mut h.sum))?;
-        for at in 0..positive {
-            self.read_column(reader, &mut run, |h| h.positive_buckets.get_mut(at))?;
-        }
-        for at in 0..negative {
-            self.read_column(reader, &mut run, |h| h.negative_buckets.get_mut(at))?;
-        }
-        out.extend(run.into_iter().map(Arc::new));
-        Ok(cells * length)
-    }
-
-    fn read_column(
-        &mut self,
-        reader: &mut Reader<'_>,
-        run: &mut [FloatHistogram],
-        place: impl Fn(&mut FloatHistogram) -> Option<&mut f64>,
-    ) -> Result<(), Corruption> {
-        let bytes = reader.bytes()?;
         self.column.clear();
-        self.floats.decode(bytes, run.len(), &mut self.column)?;
-        for (h, value) in run.iter_mut().zip(&self.column) {
-            if let Some(place) = place(h) {
-                *place = *value;
-            }
+        for _ in 0..columns(&layout) {
+            self.floats.decode(reader.bytes()?, length, &mut self.column)?;
         }
-        Ok(())
+        let first_negative = 3 + layout.positive_buckets.len();
+        let values = self.column.as_slice();
+        for at in 0..length {
+            let value = move |column: usize| values.get(column * length + at).copied().unwrap_or(0.0);
+            out.push(Arc::new(FloatHistogram {
+                counter_reset_hint: hint(at)?,
+                schema: layout.schema,
+                zero_threshold: layout.zero_threshold,
+                count: value(0),
+                zero_count: value(1),
+                sum: value(2),
+                positive_spans: layout.positive_spans.clone(),
+                negative_spans: layout.negative_spans.clone(),
+                positive_buckets: (3..first_negative).map(value).collect(),
+                negative_buckets: (first_negative..columns(&layout)).map(value).collect(),
+                custom_values: Arc::clone(&layout.custom_values),
+            }));
+        }
+        Ok(cells * length)
     }
 }
 

@@ -219,12 +219,8 @@ impl PageCoder {
 fn put_records(content: PageContent, times: &[Timestamp], decoded: &mut Decoded, from: usize, out: &mut Samples) {
     let start_ms = |at: usize| if content.has_starts { decoded.starts.get(at).copied().unwrap_or(0) } else { 0 };
     if content.has_histograms {
-        let histograms = times.iter().zip(&decoded.histograms).enumerate();
-        out.records.extend(histograms.map(|(at, (t, h))| Record {
-            timestamp_ms: *t,
-            start_ms: start_ms(at),
-            value: Value::Histogram(Arc::clone(h)),
-        }));
+        let histograms = times.iter().zip(decoded.histograms.drain(..)).enumerate();
+        out.records.extend(histograms.map(|(at, (t, h))| Record { timestamp_ms: *t, start_ms: start_ms(at), value: Value::Histogram(h) }));
     } else {
         let floats = times.iter().zip(out.values.get(from..).unwrap_or_default()).enumerate();
         out.records.extend(floats.map(|(at, (t, v))| Record { timestamp_ms: *t, start_ms: start_ms(at), value: Value::Float(*v) }));

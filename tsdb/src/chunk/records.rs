@@ -61,7 +61,8 @@ impl State {
         }
     }
 
-    fn read(&mut self, r: &mut Reader<'_>) -> Result<Record, Corruption> {
+    /// Reads a record. The caller tracks the histogram `before` it, which saves counting references.
+    fn read(&mut self, r: &mut Reader<'_>, before: Option<&FloatHistogram>) -> Result<Record, Corruption> {
         let flags = r.u8()?;
         self.delta = self.delta.wrapping_add(r.zigzag()?);
         self.last_ms = self.last_ms.wrapping_add(self.delta);
@@ -79,11 +80,7 @@ impl State {
                 self.float_bits ^= r.varint()?.swap_bytes();
                 Value::Float(f64::from_bits(self.float_bits))
             }
-            HISTOGRAM => {
-                let h = Arc::new(histogram::read(r, self.histogram.as_deref())?);
-                self.histogram = Some(Arc::clone(&h));
-                Value::Histogram(h)
-            }
+            HISTOGRAM => Value::Histogram(Arc::new(histogram::read(r, before)?)),
             _ => return Err(Corruption::new("known flags of a record")),
         };
         Ok(Record { timestamp_ms: self.last_ms, start_ms, value })
@@ -205,15 +202,27 @@ fn decode(stream: &[u8], count: usize, first_ms: Timestamp, out: &mut Vec<Record
     let mut r = Reader::new(stream);
     let mut state = State { last_ms: first_ms, ..State::default() };
     let mut before = None;
+    let mut histogram_at = None;
     out.reserve(count.min(stream.len() / 2));
     for _ in 0..count {
-        let record = state.read(&mut r)?;
+        let record = state.read(&mut r, histogram_in(out, histogram_at).map(Arc::as_ref))?;
         if before.is_some_and(|before| before >= record.timestamp_ms) || (before.is_none() && record.timestamp_ms != first_ms) {
             return Err(Corruption::new("times of records"));
         }
         before = Some(record.timestamp_ms);
+        if matches!(record.value, Value::Histogram(_)) {
+            histogram_at = Some(out.len());
+        }
         out.push(record);
     }
     r.end()?;
+    state.histogram = histogram_in(out, histogram_at).cloned();
     Ok(state)
+}
+
+fn histogram_in(records: &[Record], at: Option<usize>) -> Option<&Arc<FloatHistogram>> {
+    match &records.get(at?)?.value {
+        Value::Histogram(histogram) => Some(histogram),
+        Value::Float(_) => None,
+    }
 }

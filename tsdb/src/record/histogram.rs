@@ -14,6 +14,7 @@
 use crate::error::Corruption;
 use crate::wire::{Reader, put_varint, put_zigzag};
 use model::histogram::{CounterResetHint, FloatHistogram, Span};
+use model::varint::unzigzag;
 use std::sync::Arc;
 
 const WHOLE: u8 = 4;
@@ -124,17 +125,51 @@ pub fn read(r: &mut Reader<'_>, before: Option<&FloatHistogram>) -> Result<Float
     h.counter_reset_hint = read_hint(flags & 3)?;
     h.sum = read_float(r, h.sum)?;
     let FloatHistogram { count, zero_count, positive_buckets, negative_buckets, .. } = &mut h;
+    if flags & WHOLE != 0 && before.is_some() {
+        for counts in [std::slice::from_mut(count), std::slice::from_mut(zero_count), positive_buckets, negative_buckets] {
+            add_differences(r, counts)?;
+        }
+        return Ok(h);
+    }
     let mut last = 0i64;
     for count in [count, zero_count].into_iter().chain(positive_buckets).chain(negative_buckets) {
         if flags & WHOLE == 0 {
             *count = read_float(r, *count)?;
             continue;
         }
-        let base = if before.is_some() { whole(*count).unwrap_or(0) } else { last };
-        last = base.wrapping_add(r.zigzag()?);
+        last = last.wrapping_add(r.zigzag()?);
         *count = last as f64;
     }
     Ok(h)
+}
+
+/// Replaces the counts of the histogram before with the whole counts that follow them.
+#[inline]
+fn add_differences(r: &mut Reader<'_>, counts: &mut [f64]) -> Result<(), Corruption> {
+    /// Adding this rounds a smaller magnitude to an integer, which is faster than converting it.
+    const ROUNDER: f64 = WHOLE_MAX / 2.0;
+    let are_whole =
+        counts.iter().map(|count| count.abs()).fold(true, |all, size| all & (size < ROUNDER) & (size + ROUNDER - ROUNDER == size));
+    let mut rest = r.rest();
+    for count in counts {
+        match rest {
+            [low @ ..0x80, after @ ..] if are_whole => {
+                *count += unzigzag(u64::from(*low)) as f64;
+                rest = after;
+            }
+            [low, high @ ..0x80, after @ ..] if are_whole => {
+                *count += unzigzag(u64::from(low & 0x7f) | u64::from(*high) << 7) as f64;
+                rest = after;
+            }
+            _ => {
+                let mut reader = Reader::new(rest);
+                *count = whole(*count).unwrap_or(0).wrapping_add(reader.zigzag()?) as f64;
+                rest = reader.rest();
+            }
+        }
+    }
+    *r = Reader::new(rest);
+    Ok(())
 }
 
 /// Takes what [`put_layout`] wrote off the front of `r`: a histogram all whose numbers are zero. What follows must have a byte for each

@@ -204,3 +204,23 @@ fn a_growing_histogram_takes_about_a_byte_for_a_bucket() {
     let bytes = as_chunk(&records).bytes();
     assert!(bytes < 120 * 36, "{bytes} bytes for 120 histograms of 20 buckets");
 }
+
+#[test]
+fn any_count_can_follow_any_other_in_one_layout() {
+    let large = [31, 52, 53].map(|bits| (1_u64 << bits) as f64).into_iter().flat_map(|n| [n - 1.0, n - 0.5, n, n + 2.0, -n]);
+    let counts: Vec<f64> = large.chain([0.0, -0.0, 0.5, -0.5, 1.0, -1.0, 63.0, 64.0, 8191.0, 8192.0, f64::INFINITY, f64::NAN]).collect();
+    let of = |count: f64| FloatHistogram {
+        positive_spans: vec![Span { offset: 0, length: 3 }],
+        positive_buckets: vec![1.0, count, 2.0],
+        ..FloatHistogram::default()
+    };
+    for before in counts.iter().copied().map(of) {
+        for next in counts.iter().copied().map(of) {
+            let mut bytes = Vec::new();
+            histogram::put(&mut bytes, Some(&before), &next);
+            let mut reader = Reader::new(&bytes);
+            assert!(histogram::read(&mut reader, Some(&before)).unwrap().equals(&next), "{next} after {before}");
+            assert!(reader.rest().is_empty());
+        }
+    }
+}

@@ -24,6 +24,11 @@ impl Merged {
         self.limit
     }
 
+    /// Returns the texts so far, sorted. Call it between sources.
+    pub(crate) fn texts(&self) -> &[String] {
+        &self.done
+    }
+
     /// Makes room for a source of so many texts: growing by and by copies all of them several times.
     pub(crate) fn reserve(&mut self, texts: u64) {
         self.next.reserve(usize::try_from(texts).unwrap_or(usize::MAX).min(self.limit));

@@ -91,3 +91,29 @@ fn a_large_set_selects_the_same_by_scan_and_by_look_ups() {
         assert_eq!(found(MatchOp::NotRegex), &source.all - expected);
     }
 }
+
+/// Runs and evenly spaced IDs around the border of two containers, in every kind of container.
+fn spaced_ids() -> impl Strategy<Value = RoaringBitmap> {
+    let count = prop_oneof![20 => 0..60_usize, 1 => Just(5000_usize)];
+    (vec((65_200..65_800_u32, 1..5_usize, count), 0..4), any::<bool>()).prop_map(|(pieces, has_runs)| {
+        let mut ids: RoaringBitmap = pieces.into_iter().flat_map(|(first, step, count)| (first..).step_by(step).take(count)).collect();
+        if has_runs {
+            ids.optimize();
+        }
+        ids
+    })
+}
+
+proptest! {
+    #[test]
+    fn postings_find_exactly_the_series_that_they_share(left in spaced_ids(), right in spaced_ids()) {
+        let shared: Vec<u32> = left.iter().filter(|sid| right.contains(*sid)).collect();
+        prop_assert_eq!(Postings::Bitmap(&left).intersects(&right), !shared.is_empty());
+        let mut visited = Vec::new();
+        Postings::Bitmap(&left).any_in(Some(&right), |sid| {
+            visited.push(sid);
+            false
+        });
+        prop_assert_eq!(visited, shared);
+    }
+}

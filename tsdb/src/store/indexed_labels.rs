@@ -4,12 +4,14 @@
 //! which are compressed together with those of other metrics.
 
 use super::label_cache::Identity;
+use super::label_lists::StoredScope;
 use super::segment::Segment;
 use super::view::StoreView;
 use crate::error::StoreError;
 use crate::select::{Source, Values};
 use model::Labels;
 use roaring::RoaringBitmap;
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::ops::ControlFlow;
 
@@ -93,25 +95,32 @@ impl StoreView {
         common: &Labels,
     ) -> Result<IndexedLabels, StoreError> {
         let (mut found, mut metrics) = (IndexedLabels::default(), HashMap::new());
-        self.each_unseen(days, Some(among), |segment, new| {
+        let scope = StoredScope::Series(Cow::Borrowed(among));
+        let mut seen = RoaringBitmap::new();
+        for segment in self.segments(days.0, days.1) {
+            let segment = segment?;
+            let new = scope.unseen(&segment, &seen)?;
+            seen |= &new;
             let read = names.iter().filter(|name| common.get(name).is_none()).map(|name| segment.value_count(name));
             let cost: u64 =
                 read.filter(|values| *values > 0).map(|values| NAME_COST + values + segment.all().len() / SERIES_PER_VALUE).sum();
             let bytes = found.bytes + new.len() as usize * SERIES_BYTES;
-            if cost > new.len() * RECORD_COST || bytes > BYTES_MAX {
-                return Ok(());
+            if new.is_empty() || cost > new.len() * RECORD_COST || bytes > BYTES_MAX {
+                continue;
             }
             let mut partition =
                 Partition { sids: new.iter().collect(), set_of: vec![0; new.len() as usize], sets: vec![Labels::empty()], bytes };
             for name in names {
                 match common.get(name) {
                     Some(value) => partition.sets.iter_mut().for_each(|set| *set = with_label(set, name, value)),
-                    None => partition.divide(segment, new, name)?,
+                    None => partition.divide(&segment, &new, name)?,
                 }
             }
             found.bytes = partition.bytes;
-            if partition.bytes > BYTES_MAX { Ok(()) } else { self.add_partition(&partition, &mut metrics, &mut found) }
-        })?;
+            if partition.bytes <= BYTES_MAX {
+                self.add_partition(&partition, &mut metrics, &mut found)?;
+            }
+        }
         found.series.sort_unstable();
         Ok(found)
     }

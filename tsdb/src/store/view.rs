@@ -7,10 +7,9 @@ use super::segment::Segment;
 use super::series::{self, SeriesRecord};
 use crate::error::StoreError;
 use crate::keys::{Family, HeadKey, SeriesKey};
-use crate::select::{Merged, OneByOne, Postings, Source, names_into, select, values_into};
+use crate::select::{Source, select};
 use model::{Labels, LogPoint, Matcher, SeriesId};
 use roaring::RoaringBitmap;
-use std::borrow::Cow;
 use std::sync::Arc;
 
 /// What was listed when the view was made; it stays readable while the view, or a clone of it, lives.
@@ -78,73 +77,6 @@ impl StoreView {
 
     pub(crate) fn segments(&self, start_ms: i64, end_ms: i64) -> impl Iterator<Item = Result<Segment<'_>, StoreError>> {
         self.manifest.parts_in(Family::Index, start_ms, end_ms).map(|part| Segment::open(&self.dataset, *part?))
-    }
-
-    /// Gives `merged` the names of the labels that series of the days carry; `among` limits the series. Few series go to `few` instead.
-    /// Gives the series that it answered for.
-    pub(crate) fn names_into(
-        &self,
-        days: (i64, i64),
-        among: Option<&RoaringBitmap>,
-        few: &mut OneByOne<'_>,
-        merged: &mut Merged,
-    ) -> Result<RoaringBitmap, StoreError> {
-        self.each_unseen(days, among, |segment, new| {
-            let values = segment.names().map(|name| segment.value_count(name)).sum();
-            if among.is_some() && few.takes(new, values, &Merged::new(0)) {
-                return Ok(());
-            }
-            let is_meant: &dyn Fn(Postings<'_>) -> bool = &|postings| postings.intersects(new);
-            names_into(segment, among.map(|_| is_meant), merged)
-        })
-    }
-
-    /// Gives `merged` the values of a label that series of the days carry; `among` limits the series. Few series go to `few` instead.
-    /// Gives the series that it answered for.
-    pub(crate) fn values_into(
-        &self,
-        name: &str,
-        days: (i64, i64),
-        among: Option<&RoaringBitmap>,
-        few: &mut OneByOne<'_>,
-        merged: &mut Merged,
-    ) -> Result<RoaringBitmap, StoreError> {
-        self.each_unseen(days, among, |segment, new| {
-            let values = segment.value_count(name);
-            if values == 0 || few.takes(new, values, merged) {
-                return Ok(());
-            }
-            let is_all = among.is_none_or(|among| segment.all().is_subset(among));
-            let is_meant: &dyn Fn(Postings<'_>) -> bool = &|postings| postings.intersects(new);
-            values_into(segment, name, (!is_all).then_some(is_meant), merged)
-        })
-    }
-
-    /// Hands over each segment of the days with those of its series, of `among` if that is given, that no segment before has: a series
-    /// has the same labels wherever it is listed. Gives all of them.
-    pub(super) fn each_unseen(
-        &self,
-        (start_ms, end_ms): (i64, i64),
-        among: Option<&RoaringBitmap>,
-        mut ask: impl FnMut(&Segment<'_>, &RoaringBitmap) -> Result<(), StoreError>,
-    ) -> Result<RoaringBitmap, StoreError> {
-        let mut seen = RoaringBitmap::new();
-        for segment in self.segments(start_ms, end_ms) {
-            let segment = segment?;
-            if segment.all().is_subset(&seen) {
-                continue;
-            }
-            let new = match among {
-                Some(among) => Cow::Owned((segment.all() & among) - &seen),
-                None if seen.is_empty() => Cow::Borrowed(segment.all()),
-                None => Cow::Owned(segment.all() - &seen),
-            };
-            if !new.is_empty() {
-                ask(&segment, &new)?;
-                seen |= new.as_ref();
-            }
-        }
-        Ok(seen)
     }
 
     /// Returns whether the index of a day shows that it has none of the series. Uses only what is in memory.

@@ -3,8 +3,10 @@
 use super::names::Among;
 use super::{ReadError, ReadView, TimeRange};
 use crate::select::Source;
+use crate::store::StoredScope;
 use model::{Labels, MatchOp, Matcher};
 use roaring::RoaringBitmap;
+use std::borrow::Cow;
 
 /// Reading and sorting the labels of a selection is faster than the index if it has at most this many series for each wanted one.
 const SORTED_PER_WANTED: u64 = 8;
@@ -68,8 +70,12 @@ impl Search<'_> {
         Ok(())
     }
 
-    fn among(&self, sids: &RoaringBitmap) -> Among {
-        Among { in_head: Some(sids & self.view.shard.index.read().all()), is_checked: true, stored: Some(sids & self.stored) }
+    fn among(&self, sids: &RoaringBitmap) -> Among<'static> {
+        Among {
+            in_head: Some(sids & self.view.shard.index.read().all()),
+            is_checked: true,
+            stored: StoredScope::Series(Cow::Owned(sids & self.stored)),
+        }
     }
 
     fn matching(&self, matcher: Matcher, among: &RoaringBitmap) -> Result<RoaringBitmap, ReadError> {
@@ -79,6 +85,6 @@ impl Search<'_> {
     }
 
     fn read(&mut self, sids: &RoaringBitmap) -> Result<(), ReadError> {
-        sids.iter().try_for_each(|sid| self.view.labels(sid).map(|labels| self.found.push(labels)))
+        self.view.each_labels(sids, |labels| self.found.push(labels))
     }
 }

@@ -1,12 +1,42 @@
-//! Builds the labels of series in the head, with all names or only some.
+//! Builds the labels of series, with all names or only some.
 
+use super::{BATCH_SERIES, BLOCK_CACHED_SERIES_MAX, ReadError, ReadView};
 use crate::postings::Index;
 use model::Labels;
+use roaring::RoaringBitmap;
 
 /// Slots of the cache of partial label sets; a power of two.
 const CACHE_SLOTS: usize = 1024;
 /// A read builds this many partial label sets before it creates the cache.
 const UNCACHED_MAX: usize = 32;
+
+impl ReadView {
+    /// Visits the labels of series, in any order. Each batch takes the head's lock once and reads its stored records together.
+    pub(super) fn each_labels(&self, sids: &RoaringBitmap, mut visit: impl FnMut(Labels)) -> Result<(), ReadError> {
+        let caches_blocks = sids.len() <= BLOCK_CACHED_SERIES_MAX;
+        let mut rest = sids.iter().peekable();
+        while rest.peek().is_some() {
+            let batch: Vec<u32> = rest.by_ref().take(BATCH_SERIES).collect();
+            let mut absent = Vec::new();
+            {
+                let head = self.head()?;
+                let index = self.shard.index.read();
+                head.fetch_for_read(&batch, |_| false);
+                for sid in batch {
+                    match head.slot_of_sid(sid).and_then(|slot| head.series(slot)) {
+                        Some(series) => visit(Labels::from_sorted(series.pairs.iter().filter_map(|pair| index.pair(pair)))),
+                        None if self.store.lists_series(sid) => absent.push(sid),
+                        None => return Err(ReadError::NoRecord { sid }),
+                    }
+                }
+            }
+            if !absent.is_empty() {
+                self.store.identities(&absent, caches_blocks)?.into_iter().for_each(|(_, labels)| visit(labels));
+            }
+        }
+        Ok(())
+    }
+}
 
 /// Builds label sets for one read.
 #[derive(Debug, Default)]

@@ -5,18 +5,19 @@ mod in_head;
 use super::{ReadError, ReadView, TimeRange};
 use crate::select::{Merged, OneByOne};
 use crate::state::Tombstones;
-use crate::store::Day;
+use crate::store::{Day, StoredScope};
 use model::{Labels, Matcher};
 use roaring::RoaringBitmap;
+use std::borrow::Cow;
 
 /// The series that names and values are asked of.
-pub(super) struct Among {
+pub(super) struct Among<'a> {
     /// Those in the head; `None` if all match. Only those with a sample in the range count, if `is_checked` does not say that it was
     /// looked at.
     pub(super) in_head: Option<RoaringBitmap>,
     pub(super) is_checked: bool,
-    /// Those in parts; `None` if all.
-    pub(super) stored: Option<RoaringBitmap>,
+    /// Those in parts.
+    pub(super) stored: StoredScope<'a>,
 }
 
 impl ReadView {
@@ -77,11 +78,11 @@ impl ReadView {
         self.names_among(&self.among(matchers, range)?, range, limit)
     }
 
-    pub(super) fn names_among(&self, among: &Among, range: TimeRange, limit: usize) -> Result<Vec<String>, ReadError> {
+    pub(super) fn names_among(&self, among: &Among<'_>, range: TimeRange, limit: usize) -> Result<Vec<String>, ReadError> {
         let mut merged = Merged::new(limit);
         let cost_of = |sids: &RoaringBitmap| self.cost_of_labels(sids);
         let mut few = OneByOne::new(&cost_of);
-        let told = self.store.names_into((range.first_ms(), range.to_ms), among.stored.as_ref(), &mut few, &mut merged)?;
+        let told = self.store.names_into((range.first_ms(), range.to_ms), &among.stored, &mut few, &mut merged)?;
         few.sids |= self.names_in_head(among, &told, range, &mut merged)?;
         merged.take(self.names_of(&few.sids)?);
         Ok(merged.finish())
@@ -96,20 +97,20 @@ impl ReadView {
         self.values_among(name, &self.among(matchers, range)?, range, limit)
     }
 
-    pub(super) fn values_among(&self, name: &str, among: &Among, range: TimeRange, limit: usize) -> Result<Vec<String>, ReadError> {
+    pub(super) fn values_among(&self, name: &str, among: &Among<'_>, range: TimeRange, limit: usize) -> Result<Vec<String>, ReadError> {
         let mut merged = Merged::new(limit);
         let cost_of = |sids: &RoaringBitmap| self.cost_of_labels(sids);
         let mut few = OneByOne::new(&cost_of);
-        let told = self.store.values_into(name, (range.first_ms(), range.to_ms), among.stored.as_ref(), &mut few, &mut merged)?;
+        let told = self.store.values_into(name, (range.first_ms(), range.to_ms), &among.stored, &mut few, &mut merged)?;
         few.sids |= self.values_in_head(name, among, &told, range, &mut merged)?;
         merged.take(self.values_of(name, &few.sids)?);
         Ok(merged.finish())
     }
 
-    fn among(&self, matchers: &[Matcher], range: TimeRange) -> Result<Among, ReadError> {
+    fn among<'a>(&self, matchers: &'a [Matcher], range: TimeRange) -> Result<Among<'a>, ReadError> {
         if self.deletes_near(range).is_empty() {
             let in_head = (!matchers.is_empty()).then(|| self.matching_in_head(matchers));
-            let stored = if matchers.is_empty() { None } else { Some(self.store.select(matchers, range.first_ms(), range.to_ms)?) };
+            let stored = if matchers.is_empty() { StoredScope::All } else { StoredScope::Matching(matchers) };
             return Ok(Among { in_head, is_checked: false, stored });
         }
         let mut in_head = self.in_head_and_range(matchers, range)?;
@@ -117,7 +118,7 @@ impl ReadView {
         let gone = self.gone(&in_head, &stored, range)?;
         in_head -= &gone;
         stored -= gone;
-        Ok(Among { in_head: Some(in_head), is_checked: true, stored: Some(stored) })
+        Ok(Among { in_head: Some(in_head), is_checked: true, stored: StoredScope::Series(Cow::Owned(stored)) })
     }
 
     /// The deletes on the days that a range meets. The index lists a series for a whole day: one of which all was deleted must not come back

@@ -18,6 +18,26 @@ pub const TRUNCATED: &str = "results truncated due to limit";
 pub fn write_string(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
     let bytes = text.as_bytes();
+    if bytes.iter().fold(false, |any, byte| any | MAY_ESCAPE[usize::from(*byte)]) {
+        write_escaped(out, bytes);
+    } else {
+        out.extend_from_slice(bytes);
+    }
+    out.push(b'"');
+}
+
+/// The bytes at which [`escape_at`] may find something.
+static MAY_ESCAPE: [bool; 256] = {
+    let mut table = [false; 256];
+    let mut byte = 0;
+    while byte < table.len() {
+        table[byte] = matches!(byte as u8, 0..0x20 | b'"' | b'\\' | b'<' | b'>' | b'&' | 0xe2);
+        byte += 1;
+    }
+    table
+};
+
+fn write_escaped(out: &mut Vec<u8>, bytes: &[u8]) {
     let mut written = 0;
     for (i, &byte) in bytes.iter().enumerate() {
         let Some((escape, length)) = escape_at(bytes, i, byte) else { continue };
@@ -32,7 +52,6 @@ pub fn write_string(out: &mut Vec<u8>, text: &str) {
         written = i + length;
     }
     out.extend_from_slice(&bytes[written..]);
-    out.push(b'"');
 }
 
 enum Escape {

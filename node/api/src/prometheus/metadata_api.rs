@@ -29,7 +29,7 @@ pub async fn series(node: &ApiHandle, workspaces: &Federation, params: &Params) 
 async fn read_series(node: &ApiHandle, workspaces: &Federation, params: &Params, memory: Claim) -> Result<Response, ApiError> {
     params.required_matches()?;
     let limit = params.limit("limit")?;
-    let mut found: BTreeSet<Labels> = BTreeSet::new();
+    let mut found: Vec<Labels> = Vec::new();
     for (member, parts) in read(node, workspaces, params, ReadKind::Series, limit, memory).await? {
         for part in parts {
             if let Found::Series(series) = part {
@@ -37,6 +37,9 @@ async fn read_series(node: &ApiHandle, workspaces: &Federation, params: &Params,
             }
         }
     }
+    // The stable sort only has to merge the sorted parts.
+    found.sort();
+    found.dedup();
     let (shown, mut warnings) = cut(found.iter().collect(), limit);
     let gaps = gaps(workspaces, params);
     warnings.extend_from_slice(&gaps);
@@ -103,7 +106,8 @@ type Parts<'a> = Vec<(&'a Member, Vec<Found>)>;
 
 fn texts_of(found: Parts<'_>) -> BTreeSet<String> {
     let texts = |part| if let Found::Texts(texts) = part { texts } else { BTreeSet::new() };
-    found.into_iter().flat_map(|(_, parts)| parts).flat_map(texts).collect()
+    let mut sets: Vec<BTreeSet<String>> = found.into_iter().flat_map(|(_, parts)| parts).map(texts).collect();
+    if sets.len() == 1 { sets.swap_remove(0) } else { sets.into_iter().flatten().collect() }
 }
 
 /// The warnings for stale reads, and for gaps in the requested time range.

@@ -1,5 +1,6 @@
 //! Sums of native histograms over series, exact and independent of their order, so that parts may come from several shards.
 
+mod buckets;
 mod exact;
 #[cfg(test)]
 mod tests;
@@ -9,6 +10,7 @@ use crate::ast::Span as Position;
 use crate::eval::block::{Row, RowMut};
 use crate::eval::range::histogram::{collision_text, mixed_schemas_text, reconciled_text};
 use crate::frame::codec::{FrameError, Reader, put_bytes, put_float, put_number, put_signed};
+use buckets::ExactBuckets;
 use exact::ExactSum;
 use model::histogram::{
     CUSTOM_BUCKETS_SCHEMA, CounterResetHint, EXPONENTIAL_SCHEMA_MAX, EXPONENTIAL_SCHEMA_MIN, FloatHistogram, Span, common_bounds,
@@ -17,9 +19,6 @@ use model::histogram::{
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// Exact counts of buckets by index.
-type ExactBuckets = BTreeMap<i32, ExactSum>;
 
 /// The sum of the histograms of one group at one step. Merging commutes and associates: counts are exact, the schema is the lowest,
 /// the zero threshold the widest of all, custom bounds the common ones. What the zero bucket takes in is found at the end.
@@ -61,8 +60,8 @@ impl HistogramSum {
             zero_count: ExactSum::default(),
             count: ExactSum::default(),
             sum: ExactSum::default(),
-            positive: ExactBuckets::new(),
-            negative: ExactBuckets::new(),
+            positive: ExactBuckets::default(),
+            negative: ExactBuckets::default(),
         };
         sum.add(first, metric_name);
         sum
@@ -81,11 +80,14 @@ impl HistogramSum {
         self.count.add(h.count);
         self.sum.add(h.sum);
         let layout = Layout { from: h.schema, to: self.schema, bounds: &h.custom_values, common: &self.custom_values };
+        let is_same_layout = layout.from == layout.to && layout.bounds == layout.common;
         for (side, spans, counts) in
             [(&mut self.positive, &h.positive_spans, &h.positive_buckets), (&mut self.negative, &h.negative_spans, &h.negative_buckets)]
         {
-            for (index, count) in indices(spans).zip(counts).filter(|(_, count)| **count != 0.0) {
-                side.entry(layout.index(index)).or_default().add(*count);
+            if is_same_layout {
+                side.add(spans, counts, |index| index);
+            } else {
+                side.add(spans, counts, |index| layout.index(index));
             }
         }
     }
@@ -110,7 +112,7 @@ impl HistogramSum {
     }
 
     fn adopt_name(&mut self, metric_name: &str) {
-        if metric_name < self.metric_name.as_str() {
+        if !self.metric_name.is_empty() && metric_name < self.metric_name.as_str() {
             metric_name.clone_into(&mut self.metric_name);
         }
     }
@@ -201,7 +203,7 @@ impl HistogramSum {
             return None;
         }
         // Buckets of both sides have the same bounds, so that the bound where the widened zero bucket ends is not cut again.
-        let populated = self.positive.iter().chain(&self.negative).filter(|(_, count)| count.value() != 0.0);
+        let populated = self.positive.iter().chain(self.negative.iter()).filter(|(_, count)| count.value() != 0.0);
         let begun = populated.filter(|(index, _)| exponential_bound(index.wrapping_sub(1), self.schema) < greatest);
         Some(begun.map(|(index, _)| exponential_bound(*index, self.schema)).fold(greatest, f64::max))
     }
@@ -219,7 +221,7 @@ impl HistogramSum {
         [&self.zero_count, &self.count, &self.sum].into_iter().for_each(|sum| sum.encode(out));
         for side in [&self.positive, &self.negative] {
             put_number(out, side.len() as u64);
-            for (index, count) in side {
+            for (index, count) in side.iter() {
                 put_signed(out, i64::from(*index));
                 count.encode(out);
             }
@@ -266,7 +268,10 @@ fn index(reader: &mut Reader<'_>) -> Result<i32, FrameError> {
 }
 
 fn decode_buckets(reader: &mut Reader<'_>) -> Result<ExactBuckets, FrameError> {
-    (0..reader.count(3)?).map(|_| Ok((index(reader)?, ExactSum::decode(reader)?))).collect()
+    let decoded: Result<Vec<_>, FrameError> = (0..reader.count(3)?).map(|_| Ok((index(reader)?, ExactSum::decode(reader)?))).collect();
+    let mut buckets = ExactBuckets::default();
+    buckets.merge(decoded?);
+    Ok(buckets)
 }
 
 /// The sums of the native histograms of one group, by step.
@@ -391,19 +396,7 @@ impl Layout<'_> {
 }
 
 fn merge_buckets(into: &mut ExactBuckets, from: &ExactBuckets, layout: &Layout<'_>) {
-    for (index, count) in from {
-        into.entry(layout.index(*index)).or_default().merge(count);
-    }
-}
-
-/// The indices of the buckets of spans.
-fn indices(spans: &[Span]) -> impl Iterator<Item = i32> + '_ {
-    let mut next = 0i32;
-    spans.iter().flat_map(move |span| {
-        let first = next.wrapping_add(span.offset);
-        next = first.wrapping_add_unsigned(span.length);
-        (0..span.length).map(move |i| first.wrapping_add_unsigned(i))
-    })
+    into.merge(from.iter().map(|(index, count)| (layout.index(*index), count.clone())));
 }
 
 /// Spans and counts of buckets in ascending order.

@@ -1,9 +1,11 @@
 //! Functions over ranges with native histograms, alone or among floats.
 
+mod aligned;
 mod extended;
 mod over_time;
 mod rate;
 
+pub(crate) use aligned::detect_reset;
 pub(crate) use extended::interpolated;
 
 use super::rate::{from_anchor, is_change, is_reset, is_start_reset};
@@ -134,8 +136,12 @@ fn in_order(samples: Samples<'_>) -> Vec<(i64, Of)> {
 
 /// Whether a histogram begins anew, by its start time or its counts.
 fn is_histogram_reset(previous: &HistogramSample, current: &HistogramSample) -> bool {
+    has_restarted(previous, current) || detect_reset(&current.histogram, &previous.histogram)
+}
+
+/// Whether the start time of a histogram shows a reset.
+fn has_restarted(previous: &HistogramSample, current: &HistogramSample) -> bool {
     is_start_reset((previous.start_ms, previous.timestamp_ms), (current.start_ms, current.timestamp_ms))
-        || current.histogram.detect_reset(&previous.histogram)
 }
 
 /// Whether both are the same but for empty buckets.

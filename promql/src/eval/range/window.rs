@@ -166,6 +166,18 @@ impl Windows {
         }
     }
 
+    /// Returns the indices of the histograms in the window of each step.
+    fn histogram_windows(&self, histograms: &[HistogramSample]) -> impl Iterator<Item = Range<usize>> {
+        let mut window = 0..0;
+        (0..self.grid.steps).map(move |step| {
+            let (start_ms, end_ms) = self.reached(step);
+            let after = |from: usize, limit_ms: i64| from + histograms[from..].iter().take_while(|h| h.timestamp_ms <= limit_ms).count();
+            window.start = after(window.start, start_ms);
+            window.end = after(window.end.max(window.start), end_ms);
+            window.clone()
+        })
+    }
+
     fn count_histograms(&self, histograms: &[HistogramSample]) {
         let (mut all, mut passed) = (0, 0);
         let mut up_to = vec![0];
@@ -174,10 +186,7 @@ impl Windows {
             all
         }));
         let mut seen = self.seen.borrow_mut();
-        for step in 0..self.grid.steps {
-            let (start_ms, end_ms) = self.reached(step);
-            let first = histograms.partition_point(|h| h.timestamp_ms <= start_ms);
-            let last = histograms.partition_point(|h| h.timestamp_ms <= end_ms).max(first);
+        for (step, Range { start: first, end: last }) in self.histogram_windows(histograms).enumerate() {
             let unread = last.min(first.max(passed));
             seen.add_window(step, up_to[last] - up_to[first], up_to[last] - up_to[unread]);
             passed = last;
@@ -231,12 +240,10 @@ impl Windows {
         if samples.histograms.is_empty() {
             return self.slide(samples, |step, floats| each(step, floats, 0..0));
         }
-        for step in 0..self.grid.steps {
+        for (step, histograms) in self.histogram_windows(samples.histograms).enumerate() {
             let (start_ms, end_ms) = self.reached(step);
             let first = samples.times.partition_point(|t| *t <= start_ms);
             let floats = first..samples.times.partition_point(|t| *t <= end_ms).max(first);
-            let first = samples.histograms.partition_point(|h| h.timestamp_ms <= start_ms);
-            let histograms = first..samples.histograms.partition_point(|h| h.timestamp_ms <= end_ms).max(first);
             if !floats.is_empty() || !histograms.is_empty() {
                 each(step, floats, histograms);
             }

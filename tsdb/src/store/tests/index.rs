@@ -1,6 +1,7 @@
 use super::*;
 use crate::select::{Merged, OneByOne};
 use model::matcher::MatchOp;
+use std::borrow::Cow;
 
 #[test]
 fn c13_flushed_series_are_found_through_segments() {
@@ -25,15 +26,19 @@ fn c13_flushed_series_are_found_through_segments() {
     check(&disk.open().open_shard(SHARD, REPLICA).unwrap().view(), &flushed);
 }
 
+fn scope(among: Option<&RoaringBitmap>) -> StoredScope<'_> {
+    among.map_or(StoredScope::All, |sids| StoredScope::Series(Cow::Borrowed(sids)))
+}
+
 fn label_names(view: &StoreView, days: (i64, i64), among: Option<&RoaringBitmap>) -> Vec<String> {
     let mut merged = Merged::new(0);
-    view.names_into(days, among, &mut OneByOne::never(), &mut merged).unwrap();
+    view.names_into(days, &scope(among), &mut OneByOne::never(), &mut merged).unwrap();
     merged.finish()
 }
 
 fn label_values(view: &StoreView, name: &str, days: (i64, i64), among: Option<&RoaringBitmap>) -> Vec<String> {
     let mut merged = Merged::new(0);
-    view.values_into(name, days, among, &mut OneByOne::never(), &mut merged).unwrap();
+    view.values_into(name, days, &scope(among), &mut OneByOne::never(), &mut merged).unwrap();
     merged.finish()
 }
 

@@ -3,7 +3,7 @@
 use super::Among;
 use crate::head::Head;
 use crate::postings::{Index, Pairs};
-use crate::select::{Merged, Postings, Source, is_cheaper, names_into, values_into};
+use crate::select::{Merged, Postings, Source, is_cheaper, names_into, unlisted_name_values, values_into};
 use crate::view::{ReadError, ReadView, TimeRange};
 use roaring::RoaringBitmap;
 use std::borrow::Cow;
@@ -89,14 +89,13 @@ impl ReadView {
     /// Gives `merged` the names that series of the head carry beyond those that were `told` of; few such series are given back instead.
     pub(super) fn names_in_head(
         &self,
-        among: &Among,
+        among: &Among<'_>,
         told: &RoaringBitmap,
         range: TimeRange,
         merged: &mut Merged,
     ) -> Result<RoaringBitmap, ReadError> {
         self.ask_head(among, told, range, |asked| {
-            let values = asked.index.names().map(|name| asked.index.values_of(name)).sum();
-            if asked.cost() < values {
+            if asked.cost() < unlisted_name_values(asked.index, merged) {
                 return asked.those_that_meet();
             }
             let Ok(()) = names_into(asked.index, Some(&|postings| asked.any_meets(postings)), merged);
@@ -109,7 +108,7 @@ impl ReadView {
     pub(super) fn values_in_head(
         &self,
         name: &str,
-        among: &Among,
+        among: &Among<'_>,
         told: &RoaringBitmap,
         range: TimeRange,
         merged: &mut Merged,
@@ -128,7 +127,7 @@ impl ReadView {
     /// Asks about the series of the head that nothing told of yet, if there are any.
     fn ask_head(
         &self,
-        among: &Among,
+        among: &Among<'_>,
         told: &RoaringBitmap,
         range: TimeRange,
         ask: impl FnOnce(&Asked<'_>) -> RoaringBitmap,
@@ -149,45 +148,50 @@ impl ReadView {
 
     /// The label names of series, in any order.
     pub(super) fn names_of(&self, sids: &RoaringBitmap) -> Result<Vec<String>, ReadError> {
-        let (mut names, mut absent) = (BTreeSet::new(), Vec::new());
-        self.each_in_head(sids, &mut absent, |index, pairs| {
-            for (name, _) in pairs.iter().filter_map(|pair| index.pair(pair)) {
-                if !names.contains(name) {
-                    names.insert(name.to_owned());
+        let mut names = BTreeSet::new();
+        let mut add = |name: &str| {
+            if !names.contains(name) {
+                names.insert(name.to_owned());
+            }
+        };
+        // Neighboring series mostly have the same names. The index stores each name once, so its address identifies it.
+        let mut previous = [std::ptr::null(); 64];
+        let absent = self.each_in_head(sids, |index, pairs| {
+            for (position, (name, _)) in pairs.iter().filter_map(|pair| index.pair(pair)).enumerate() {
+                if previous.get_mut(position).is_none_or(|known| std::mem::replace(known, name.as_ptr()) != name.as_ptr()) {
+                    add(name);
                 }
             }
         })?;
-        for sid in absent {
-            names.extend(self.labels(sid)?.iter().map(|(name, _)| name.to_owned()));
-        }
+        self.each_labels(&absent, |labels| labels.iter().for_each(|(name, _)| add(name)))?;
         Ok(names.into_iter().collect())
     }
 
     /// The values that `name` has on series, in any order.
     pub(super) fn values_of(&self, name: &str, sids: &RoaringBitmap) -> Result<Vec<String>, ReadError> {
-        let (mut values, mut seen, mut absent) = (Vec::new(), HashSet::new(), Vec::new());
-        self.each_in_head(sids, &mut absent, |index, pairs| {
+        let mut values = Vec::new();
+        let mut seen = HashSet::new();
+        let absent = self.each_in_head(sids, |index, pairs| {
             let pair = index.pair_of(pairs, name).filter(|pair| seen.insert(*pair));
             values.extend(pair.and_then(|pair| index.pair(pair)).map(|(_, value)| value.to_owned()));
         })?;
-        for sid in absent {
-            values.extend(self.labels(sid)?.get(name).map(str::to_owned));
-        }
+        self.each_labels(&absent, |labels| values.extend(labels.get(name).map(str::to_owned)))?;
         Ok(values)
     }
 
-    /// Hands over the pairs of the series that are in the head; the others are added to `absent`.
-    fn each_in_head(&self, sids: &RoaringBitmap, absent: &mut Vec<u32>, mut visit: impl FnMut(&Index, Pairs<'_>)) -> Result<(), ReadError> {
+    /// Hands over the pairs of the series that are in the head, and returns the others.
+    fn each_in_head(&self, sids: &RoaringBitmap, mut visit: impl FnMut(&Index, Pairs<'_>)) -> Result<RoaringBitmap, ReadError> {
+        let mut absent = RoaringBitmap::new();
         if sids.is_empty() {
-            return Ok(());
+            return Ok(absent);
         }
         let (head, index) = (self.head()?, self.shard.index.read());
         for sid in sids {
             match head.slot_of_sid(sid).and_then(|slot| head.series(slot)) {
                 Some(series) => visit(&index, series.pairs),
-                None => absent.push(sid),
+                None => absent.extend([sid]),
             }
         }
-        Ok(())
+        Ok(absent)
     }
 }

@@ -148,3 +148,16 @@ fn series_with_equal_shifted_and_extreme_timestamps_are_written_point_by_point()
     }
     assert_eq!(success.prefixes.len(), PREFIXES_MAX);
 }
+
+#[test]
+fn a_character_is_escaped_at_any_position() {
+    for character in ('\0'..='\u{80}').chain(['€', '\u{2028}', '\u{2029}']) {
+        let mut alone = Vec::new();
+        write_escaped(&mut alone, character.to_string().as_bytes());
+        let alone = text(alone);
+        for position in 0..20 {
+            let padding = "a".repeat(position);
+            assert_eq!(string(&format!("{padding}{character}z")), format!("\"{padding}{alone}z\""));
+        }
+    }
+}

@@ -160,7 +160,7 @@ fn read(local: &LocalShard, view: &ReadView, spec: &ReadSpec, cancelled: &Atomic
         ReadKind::Samples { samples_max } => return samples(view, suspicion, sets, spec, *samples_max, cancelled),
         ReadKind::Series => {
             let found = each(sets, cancelled, |set| view.series(set, inclusive(spec), spec.limit.unwrap_or(usize::MAX)));
-            found.map(|f| Found::Series(f.into_iter().collect::<BTreeSet<_>>().into_iter().collect()))
+            found.map(|f| Found::Series(if sets.len() == 1 { f } else { f.into_iter().collect::<BTreeSet<_>>().into_iter().collect() }))
         }
         ReadKind::SeriesSample => {
             let found = view.series_sample(sets, inclusive(spec), spec.limit.unwrap_or(usize::MAX));

@@ -21,25 +21,34 @@ const SAW_NEGATIVE_INFINITY: u8 = 4;
 const HAS_SPILL: u8 = 8;
 
 impl ExactSum {
-    /// Adds any float.
-    pub(super) fn add(&mut self, value: f64) {
-        match value {
-            v if v.is_finite() => self.add_finite(v),
-            v if v.is_nan() => self.saw |= SAW_NAN,
-            v if v > 0.0 => self.saw |= SAW_POSITIVE_INFINITY,
-            _ => self.saw |= SAW_NEGATIVE_INFINITY,
-        }
+    /// The sum of one float.
+    pub(super) fn of(value: f64) -> Self {
+        let mut sum = Self::default();
+        sum.add(value);
+        sum
     }
 
-    fn add_finite(&mut self, value: f64) {
+    /// Adds any float.
+    #[inline]
+    pub(super) fn add(&mut self, value: f64) {
         let (sum, error) = two_sum(self.high, value);
         let (rest, lost) = two_sum(self.low, error);
         let (high, low) = two_sum(sum, rest);
-        // What overflows on the way leaves NaN in `low`.
+        // An overflow, or a value that is not finite, leaves NaN in `low`.
         if low.is_finite() && lost == 0.0 {
             (self.high, self.low) = (high, low);
         } else {
-            self.spill().add(0, value);
+            self.add_apart(value);
+        }
+    }
+
+    #[cold]
+    fn add_apart(&mut self, value: f64) {
+        match value {
+            v if v.is_finite() => self.spill().add(0, v),
+            v if v.is_nan() => self.saw |= SAW_NAN,
+            v if v > 0.0 => self.saw |= SAW_POSITIVE_INFINITY,
+            _ => self.saw |= SAW_NEGATIVE_INFINITY,
         }
     }
 
@@ -50,8 +59,8 @@ impl ExactSum {
     /// Adds another sum.
     pub(super) fn merge(&mut self, other: &Self) {
         self.saw |= other.saw;
-        self.add_finite(other.high);
-        self.add_finite(other.low);
+        self.add(other.high);
+        self.add(other.low);
         if let Some(theirs) = &other.spill {
             self.spill().merge(theirs);
         }

@@ -1,6 +1,9 @@
 //! `rate`, `increase`, `delta`, `irate` and `idelta` of histograms.
 
-use super::{Of, Window, in_order, is_histogram_reset};
+#[cfg(test)]
+mod tests;
+
+use super::{Of, Window, aligned, has_restarted, in_order, is_histogram_reset};
 use crate::eval::block::RowMut;
 use crate::eval::range::rate::{Edges, does_start_overlap};
 use crate::eval::range::window::Samples;
@@ -14,6 +17,8 @@ use std::sync::Arc;
 struct Course {
     /// `resets[i]`: histogram `i` begins anew, seen from the one before it.
     resets: Vec<bool>,
+    /// The histograms `aligned_from[i]..=i` have no reset between them and suit [`aligned::difference`].
+    aligned_from: Vec<usize>,
     /// Start times lie before the previous sample.
     overlaps: Vec<bool>,
     /// All have one schema and none is a gauge.
@@ -22,16 +27,28 @@ struct Course {
 
 impl Course {
     fn of(histograms: &[HistogramSample], is_counter: bool) -> Self {
-        let pairs = |test: &dyn Fn(&HistogramSample, &HistogramSample) -> bool| -> Vec<bool> {
-            let later = histograms.windows(2).map(|pair| is_counter && test(&pair[0], &pair[1]));
-            std::iter::once(false).chain(later).collect()
+        let mut course = Self {
+            resets: vec![false; histograms.len()],
+            aligned_from: Vec::with_capacity(histograms.len()),
+            overlaps: vec![false; histograms.len()],
+            is_plain: true,
         };
-        let schema = histograms.first().map_or(0, |first| first.histogram.schema);
-        Self {
-            resets: pairs(&is_histogram_reset),
-            overlaps: pairs(&|previous, current| does_start_overlap((previous.start_ms, previous.timestamp_ms), current.start_ms)),
-            is_plain: histograms.iter().all(|h| h.histogram.schema == schema && !is_gauge(&h.histogram)),
+        let mut aligned_from = 0;
+        for (at, current) in histograms.iter().enumerate() {
+            let mut continues = false;
+            if let Some(previous) = histograms[..at].last() {
+                continues = !has_restarted(previous, current) && aligned::continues(&current.histogram, &previous.histogram);
+                course.resets[at] = is_counter && !continues && is_histogram_reset(previous, current);
+                course.overlaps[at] = is_counter && does_start_overlap((previous.start_ms, previous.timestamp_ms), current.start_ms);
+                course.is_plain &= current.histogram.schema == previous.histogram.schema;
+            }
+            if !continues {
+                aligned_from = if aligned::is_outside_zero(&current.histogram) { at } else { usize::MAX };
+            }
+            course.aligned_from.push(aligned_from);
+            course.is_plain &= !is_gauge(&current.histogram);
         }
+        course
     }
 }
 
@@ -43,11 +60,15 @@ impl RangeCall<'_> {
     /// The difference over each window, extrapolated to its borders.
     pub(super) fn rates(&mut self, samples: Samples<'_>, row: &mut RowMut<'_>) {
         let course = Course::of(samples.histograms, self.function != RangeFunction::Delta);
+        self.rates_along(&course, samples, row);
+    }
+
+    fn rates_along(&mut self, course: &Course, samples: Samples<'_>, row: &mut RowMut<'_>) {
         self.each_window(samples, |call, window| {
             row.clear(window.step);
             if !window.floats.is_empty() {
                 call.warn_mixed_types();
-            } else if let Some(result) = call.rate(samples.histograms, window.histograms, &course, window.step) {
+            } else if let Some(result) = call.rate(samples.histograms, window.histograms, course, window.step) {
                 row.set_histogram(window.step, Arc::new(result));
             }
         });
@@ -96,17 +117,37 @@ impl RangeCall<'_> {
 
     /// The last histogram less the first, and what was counted before each reset.
     fn difference(&mut self, all: &[HistogramSample], window: Range<usize>, course: &Course) -> Option<FloatHistogram> {
-        let is_counter = self.function != RangeFunction::Delta;
-        let (first, last) = (&all[window.start].histogram, &all[window.end - 1].histogram);
         // What came before a reset at the second histogram does not matter, not even its buckets.
-        let second = &all[window.start + 1].histogram;
-        let nothing =
-            FloatHistogram { schema: second.schema, custom_values: Arc::clone(&second.custom_values), ..FloatHistogram::default() };
-        let base = if course.resets[window.start + 1] { &nothing } else { &**first };
+        let nothing = course.resets[window.start + 1].then(|| {
+            let second = &all[window.start + 1].histogram;
+            FloatHistogram { schema: second.schema, custom_values: Arc::clone(&second.custom_values), ..FloatHistogram::default() }
+        });
+        let base = nothing.as_ref().unwrap_or(&all[window.start].histogram);
         if !self.check_hints(all, &window, base, course) {
             self.warn_mixed_schemas();
             return None;
         }
+        let result = if course.aligned_from[window.end - 1] <= window.start {
+            aligned::difference(&all[window.end - 1].histogram, base)
+        } else {
+            self.reconciled_difference(all, &window, base, course)?
+        };
+        if course.overlaps[window.start + 1..window.end].contains(&true) {
+            self.warn_overlap();
+        }
+        Some(result)
+    }
+
+    /// The difference over a window with any resets and layouts.
+    fn reconciled_difference(
+        &mut self,
+        all: &[HistogramSample],
+        window: &Range<usize>,
+        base: &FloatHistogram,
+        course: &Course,
+    ) -> Option<FloatHistogram> {
+        let is_counter = self.function != RangeFunction::Delta;
+        let last = &all[window.end - 1].histogram;
         let mut schema = last.schema.min(base.schema);
         if is_counter && !course.is_plain {
             schema = all[window.clone()][1..].iter().map(|h| h.histogram.schema).min().map_or(schema, |min| schema.min(min));
@@ -124,9 +165,6 @@ impl RangeCall<'_> {
             if reconciled.custom_bounds {
                 self.info_reconciled("addition");
             }
-        }
-        if course.overlaps[window.start + 1..window.end].contains(&true) {
-            self.warn_overlap();
         }
         result.counter_reset_hint = CounterResetHint::Gauge;
         result.compact(0);
