@@ -77,11 +77,19 @@ impl StoreView {
         merged: &mut Merged,
     ) -> Result<RoaringBitmap, StoreError> {
         let mut seen = RoaringBitmap::new();
+        let mut listed_hash = None;
         for segment in self.segments(days.0, days.1) {
             let segment = segment?;
             let values = segment.value_count(name);
-            if values == 0 || (!scope.is_all() && values <= COMPARED_VALUES_MAX && adds_no_value(&segment, name, merged)?) {
+            if values == 0 {
                 continue;
+            }
+            if values <= COMPARED_VALUES_MAX.min(merged.texts().len() as u64) {
+                let hash = Some(segment.values_hash(name)?);
+                if hash == listed_hash || adds_no_value(&segment, name, merged)? {
+                    listed_hash = hash;
+                    continue;
+                }
             }
             let new = scope.unseen(&segment, &seen)?;
             if !new.is_empty() && !few.takes(&new, values, merged) {
@@ -98,12 +106,10 @@ impl StoreView {
 /// Returns whether `merged` has all values of a label in a segment. Reads no postings.
 fn adds_no_value(segment: &Segment<'_>, name: &str, merged: &Merged) -> Result<bool, StoreError> {
     let mut listed = merged.texts().iter();
-    let mut has_all = segment.value_count(name) <= listed.len() as u64;
-    if has_all {
-        segment.texts(name, &mut |value| {
-            has_all = listed.any(|text| text == value);
-            if has_all { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-    }
+    let mut has_all = true;
+    segment.texts(name, &mut |value| {
+        has_all = listed.any(|text| text == value);
+        if has_all { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
     Ok(has_all)
 }

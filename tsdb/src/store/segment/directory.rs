@@ -10,7 +10,7 @@ use crate::wire::{Reader, put_bytes, put_varint};
 use parking_lot::Mutex;
 use roaring::RoaringBitmap;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// Directories kept in memory per shard; a day's segments are asked for together.
 const CACHED_MAX: usize = 512;
@@ -35,6 +35,8 @@ pub(super) struct Name {
     pub(super) dictionary: Vec<(Box<str>, u64)>,
     /// Number of the first value, of each page.
     pub(super) postings: Vec<u64>,
+    /// A hash of all values, once it was asked for. It is not stored.
+    pub(super) values_hash: OnceLock<u128>,
 }
 
 impl Directory {
@@ -42,7 +44,7 @@ impl Directory {
         let mut out = vec![FORMAT];
         put_bitmap(&mut out, &self.series);
         put_varint(&mut out, self.names.len() as u64);
-        for Name { text, values, bytes, dictionary, postings } in &self.names {
+        for Name { text, values, bytes, dictionary, postings, values_hash: _ } in &self.names {
             put_bytes(&mut out, text.as_bytes());
             put_varint(&mut out, *values);
             put_varint(&mut out, *bytes);

@@ -12,11 +12,12 @@ use crate::select::{How, Postings, Source, Values, Visit, combine};
 use crate::store::dataset::Dataset;
 use crate::store::manifest::StoredPart;
 use crate::store::pack::unpack;
-use crate::wire::Reader;
+use crate::wire::{Reader, put_bytes};
 use model::Matcher;
 use roaring::RoaringBitmap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_128;
 
 /// Is told a value with its number, and whether to go on.
 type VisitNumbered<'v> = &'v mut dyn FnMut(&str, u64) -> Result<ControlFlow<()>, StoreError>;
@@ -61,6 +62,20 @@ impl<'a> Segment<'a> {
             self.visit(name, Values::ALL, &mut |_, _| if is_stopped() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })?;
         }
         Ok(())
+    }
+
+    /// Returns a hash that identifies the values of a label. Only the first call for a cached directory reads them.
+    pub(crate) fn values_hash(&self, name: &str) -> Result<u128, StoreError> {
+        let Some((_, Name { values_hash, .. })) = self.directory.name(name) else { return Ok(0) };
+        if let Some(hash) = values_hash.get() {
+            return Ok(*hash);
+        }
+        let mut bytes = Vec::new();
+        self.texts(name, &mut |value| {
+            put_bytes(&mut bytes, value.as_bytes());
+            ControlFlow::Continue(())
+        })?;
+        Ok(*values_hash.get_or_init(|| xxh3_128(&bytes)))
     }
 
     /// Reads one page.

@@ -183,7 +183,7 @@ proptest! {
                 let _ = view.select(&[Matcher::new(name, op, value).unwrap()], 0, i64::MAX);
                 for among in [None, Some((0..9).collect())] {
                     let (mut few, mut merged) = (crate::select::OneByOne::never(), crate::select::Merged::new(0));
-                    let _ = view.values_into(name, (0, i64::MAX), among.as_ref(), &mut few, &mut merged);
+                    let _ = view.values_into(name, (0, i64::MAX), &index::scope(among.as_ref()), &mut few, &mut merged);
                 }
             }
         }

@@ -26,7 +26,7 @@ fn c13_flushed_series_are_found_through_segments() {
     check(&disk.open().open_shard(SHARD, REPLICA).unwrap().view(), &flushed);
 }
 
-fn scope(among: Option<&RoaringBitmap>) -> StoredScope<'_> {
+pub(super) fn scope(among: Option<&RoaringBitmap>) -> StoredScope<'_> {
     among.map_or(StoredScope::All, |sids| StoredScope::Series(Cow::Borrowed(sids)))
 }
 
