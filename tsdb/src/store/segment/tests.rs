@@ -10,6 +10,7 @@ use roaring::RoaringBitmap;
 
 fn directory() -> Directory {
     let name = |text: &str, pages: &[(&str, u64)]| Name {
+        values_hash: std::sync::OnceLock::new(),
         text: text.into(),
         values: 300,
         bytes: 7,
