@@ -2,6 +2,9 @@
 
 use super::Ruler;
 use base::config::Replacement;
+use db_client::Metadata;
+use meta::state::StoreReport;
+use meta::{MetaCommand, MetaResponse};
 use model::sample::stale_nan;
 use rules::ImportedHistory;
 use service_tests::{TestNode, sample};
@@ -86,7 +89,7 @@ async fn a_rule_that_waits_for_the_import_keeps_exactly_its_alerts_that_alertman
 }
 
 /// Returns how many rules are up to date 20 s after an outage: one whose window has the gap, and one whose series has vanished in it.
-async fn running_after_an_outage(replacement: Option<Replacement>) -> usize {
+async fn running_after_an_outage(replacement: Option<Replacement>, peer: Option<StoreReport>) -> usize {
     let node = TestNode::start_as(replacement, &["--rules.evaluation-interval=1s"]).await;
     node.services.rules.set_imported_history(ImportedHistory::Complete);
     let rules = "groups: [{name: a, rules: [{record: a, expr: 'max_over_time(m[5m])'}]}, {name: b, rules: [{record: b, expr: gone}]}]";
@@ -97,18 +100,40 @@ async fn running_after_an_outage(replacement: Option<Replacement>) -> usize {
             node.write(names.iter().map(|name| sample(name, &[], node.now_ms(), 1.0))).await;
         }
     };
+    let running = async || node.query("last_over_time({__name__=~'a|b'}[5s])").await.len();
     scrape(&["m", "gone"]).await;
+    assert_eq!(running().await, 2, "before the outage");
+    // The peer joins only now, so that no group is placed on it.
+    if let Some(report) = peer {
+        let response = node.services.db.propose(MetaCommand::RegisterStore { store_id: None, report }).await.unwrap();
+        assert!(matches!(response, MetaResponse::Store { .. }), "{response:?}");
+    }
     advance(Duration::from_secs(20)).await;
     scrape(&["m"]).await;
-    node.query("last_over_time({__name__=~'a|b'}[5s])").await.len()
+    running().await
 }
 
 #[tokio::test(start_paused = true)]
 async fn rules_with_windows_or_vanished_series_run_after_an_outage_of_a_sole_server() {
-    assert_eq!(running_after_an_outage(Some(Replacement::default())).await, 2);
+    assert_eq!(running_after_an_outage(Some(Replacement::default()), None).await, 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn rules_with_windows_or_vanished_series_are_held_after_an_outage_of_another_node() {
-    assert_eq!(running_after_an_outage(None).await, 0);
+    assert_eq!(running_after_an_outage(None, None).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rules_with_windows_or_vanished_series_are_held_after_an_outage_of_a_replacement_with_a_peer() {
+    // The peer has no address, so it is never dialed and never becomes a voter.
+    let report = StoreReport {
+        incarnation: "peer".to_owned(),
+        name: "peer".to_owned(),
+        zone: String::new(),
+        rpc_address: String::new(),
+        http_address: String::new(),
+        level: meta::LEVEL,
+        groups_max: 0,
+    };
+    assert_eq!(running_after_an_outage(Some(Replacement::default()), Some(report)).await, 0);
 }
