@@ -142,7 +142,8 @@ def wide_writes(args: argparse.Namespace, server: Server) -> dict[str, float]:
     # Each connection has four requests in a step, and a second has about two steps.
     load = {"instances": 39, "connections": 12, "batch": 500, "interval": 1}
     steps = 2 * args.seconds
-    start = int(time.time()) - 3 * steps
+    # Old samples would count as a backlog, which is not batched.
+    start = int(time.time()) + 2 * args.warm_up
     write_all(args, server, start=start - 2 * args.warm_up, steps=2 * args.warm_up, rate=WIDE_RATE, **load)
     proposals = sum_metric(urls(server), PROPOSALS)
     column = write_all(args, server, start=start, steps=steps, rate=WIDE_RATE, **load)

@@ -152,6 +152,9 @@ struct SliceDecoder {
 impl SliceDecoder {
     /// Decodes one slice of `series`, and returns whether it is complete. An error is reported only by the read of a sample that it affects.
     fn read(&mut self, view: &StoreView, series: &BTreeMap<u32, RoaringBitmap>, first_ms: Timestamp) -> bool {
+        if self.samples.len() >= LOADED_SAMPLES_MAX {
+            return false;
+        }
         self.ranges.clear();
         let mut is_complete = true;
         let by_metric = series.iter().map(|(metric, sids)| (*metric, sids));

@@ -215,7 +215,7 @@ impl KnownSeries {
     pub(crate) fn lend(&self, bytes: usize) -> bool {
         let list = self.list.read();
         let is_free = bytes
-            <= (self.budget_bytes() / 2).min(self.bytes_max).min(self.budget_bytes().saturating_sub(list.entries.len() * BYTES_PER_SERIES));
+            <= (self.bytes_max / 2).min(self.budget_bytes().saturating_sub(list.entries.len() * BYTES_PER_SERIES));
         if is_free {
             self.lent_bytes.store(bytes, Ordering::Relaxed);
             self.publish(&list);
@@ -249,12 +249,12 @@ impl KnownSeries {
     /// Sets how much unused memory of the heads the cache may take, and frees what is beyond that.
     pub(crate) fn set_loan(&self, bytes: usize) {
         self.borrowed_bytes.store(bytes, Ordering::Relaxed);
+        base::metrics::set_memory_share("known_series", self.budget_bytes() as u64);
         let entries_max = self.entries_max();
-        // The tolerance keeps a slowly growing head from causing a rebuild each time. The heads have twice the loan free.
+        // The tolerance keeps a slowly growing head from taking the lock each time. The heads have twice the loan free.
         if self.list.read().entries.len() > entries_max + bytes / 2 / BYTES_PER_SERIES {
             let mut list = self.list.write();
-            list.entries.truncate(entries_max);
-            list.rebuild();
+            list.truncate(entries_max);
             self.publish(&list);
         }
     }
@@ -281,6 +281,17 @@ impl List {
         self.missed_when_full.fetch_add(misses as u64, Ordering::Relaxed);
         self.found.fetch_add(misses as u64, Ordering::Relaxed);
         !self.is_sweep_due(entries_max)
+    }
+
+    /// Removes the newest entries. The others keep their positions, so the table is rarely built again.
+    fn truncate(&mut self, count: usize) {
+        self.entries.truncate(count);
+        self.entries.shrink_to_fit();
+        self.successors.truncate(count);
+        self.successors.shrink_to_fit();
+        self.in_use.truncate(count.div_ceil(RUN));
+        self.by_raw.retain(|at| (*at as usize) < count);
+        self.by_raw.shrink_to(2 * count, |at| self.entries.get(*at as usize).map_or(0, |entry| entry.raw as u64));
     }
 
     fn is_sweep_due(&self, entries_max: usize) -> bool {
@@ -334,11 +345,6 @@ impl List {
         }
         let mut runs = in_use.iter().flat_map(|is_in_use| [*is_in_use; RUN]);
         self.entries.retain(|_| runs.next().unwrap_or(true));
-        self.rebuild();
-    }
-
-    /// Rebuilds the tables after entries were removed.
-    fn rebuild(&mut self) {
         self.entries.shrink_to(self.entries.len() + (self.entries.len() / 8).max(GROW_MIN));
         self.successors = (1..=self.entries.len() as u32).map(AtomicU32::new).collect();
         self.in_use.truncate(self.entries.len().div_ceil(RUN));

@@ -106,6 +106,7 @@ async fn send(
     deadline: Instant,
 ) -> Vec<PartOutcome> {
     let mut outcomes: Vec<Option<PartOutcome>> = vec![None; parts.len()];
+    let now_ms = node.cluster().clock().now_ms();
     let open_part = |(index, part): (usize, &ShardWrite)| Open {
         index,
         shard: part.shard,
@@ -114,7 +115,7 @@ async fn send(
         rows: part.rows.clone(),
         kind,
         twin: part.twin.clone(),
-        pause: batch::pause_for(&part.rows),
+        pause: batch::pause_for(&part.rows, now_ms),
         error: RouteError::NotSent,
     };
     let mut open: Vec<Open> = parts.iter().enumerate().map(open_part).collect();

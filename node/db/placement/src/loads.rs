@@ -14,7 +14,7 @@ use crate::{PlacementHandle, metrics};
 use cluster::meta_client::propose;
 use cluster::peers::{header, request};
 use futures::future::{BoxFuture, join_all};
-use meta::placement::{kept_stores, replication_target};
+use meta::placement::{initial_replicas, kept_stores, replication_target, room};
 use meta::state::{MetaState, ReplicaRole, ScaleReason, ShardRecord, WorkspaceRecord};
 use meta::{LEVEL_REPLACE_SHARDS, MetaCommand, MetaResponse};
 use model::{ShardId, StoreId};
@@ -315,6 +315,7 @@ async fn act(node: &Arc<PlacementHandle>, meta: &MetaState) -> Result<(), cluste
         propose(node.cluster(), MetaCommand::PreferLeader { shard, store }).await?;
     }
     let config = &node.cluster().config().cluster;
+    let added_max = room(meta) / initial_replicas(meta).max(1);
     for workspace in meta.workspaces.values() {
         let thresholds = Thresholds {
             samples: config.scale_samples as f64,
@@ -322,6 +323,7 @@ async fn act(node: &Arc<PlacementHandle>, meta: &MetaState) -> Result<(), cluste
             over: config.scale_lead * scaler::LEADS_BETWEEN,
             shards_min: shards_min(meta, config.initial_shards),
             stores: kept_stores(meta),
+            added_max,
         };
         if !scaler::may_begin(workspace, node.cluster().time().latest(), config.scale_lead) {
             continue;

@@ -64,7 +64,7 @@ pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
             let went_well = futures::future::join_all(due).await;
             if went_well.is_empty() {
                 // Each wait is followed by a pause, so that frequent changes of the meta state cause no busy loop.
-                let wait = if meta.changes.is_empty() { SWEEP } else { ROUND - BUSY_ROUND };
+                let wait = if meta.changes.is_empty() { SWEEP.saturating_sub(swept.elapsed()) } else { ROUND - BUSY_ROUND };
                 let _ = tokio::time::timeout(wait, changes.changed()).await;
             }
             tokio::time::sleep(if went_well.contains(&false) { ROUND } else { BUSY_ROUND }).await;

@@ -14,9 +14,13 @@ use std::time::Duration;
 use storage::shard::runner::{BatchClock, BatchWait};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
+use tsdb::rows::Rows;
 
 /// A sender that pauses less between its requests has a backlog, and would lose throughput by waiting.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
+/// The pause of a distant sender includes its round trip. So samples of this age also show a backlog, unless the pause is long.
+const BACKLOG_AGE_MS: i64 = 15_000;
+const BACKLOG_PAUSE_MAX: Duration = Duration::from_millis(200);
 /// A larger part is worth an entry of its own. It has about a thousand samples.
 const PART_BYTES_MAX: usize = 64 << 10;
 /// The bytes of plain rows in one RPC.
@@ -36,8 +40,11 @@ pub fn after_pause<F: Future>(pause: Option<Duration>, request: F) -> impl Futur
 }
 
 /// Returns the pause of the current request's sender, if a part with these rows may wait.
-pub(super) fn pause_for(rows: &[u8]) -> Option<Duration> {
-    SENDER_PAUSE.try_with(|pause| *pause).ok()?.filter(|_| rows.len() <= PART_BYTES_MAX)
+pub(super) fn pause_for(rows: &[u8], now_ms: i64) -> Option<Duration> {
+    let pause = SENDER_PAUSE.try_with(|pause| *pause).ok()?.filter(|_| rows.len() <= PART_BYTES_MAX)?;
+    let first = Rows::new(rows).map_while(Result::ok).find_map(|row| row.samples().next());
+    let is_current = first.is_some_and(|sample| now_ms.saturating_sub(sample.timestamp_ms) < BACKLOG_AGE_MS);
+    (is_current || pause >= BACKLOG_PAUSE_MAX).then_some(pause)
 }
 
 /// The receiver of a batch.
@@ -173,10 +180,18 @@ mod tests {
     }
 
     #[test]
-    fn c16_only_small_parts_of_senders_that_pause_may_wait() {
-        let may_wait = |pause, bytes| after_pause(pause, async { pause_for(&vec![0; bytes]).is_some() }).now_or_never().unwrap();
-        assert!(may_wait(Some(PAUSE_MIN), PART_BYTES_MAX));
-        assert!(!may_wait(Some(PAUSE_MIN), PART_BYTES_MAX + 1) && !may_wait(Some(PAUSE_MIN / 2), 1) && !may_wait(None, 1));
-        assert_eq!(pause_for(&[]), None, "rules and scrapes");
+    fn c16_only_small_parts_of_senders_without_a_backlog_may_wait() {
+        let rows = |count| {
+            let mut builder = tsdb::rows::RowsBuilder::default();
+            for number in 0..count {
+                builder.series(number, number.into(), 0, &[]);
+                builder.sample(model::Sample { timestamp_ms: 0, value: 1.0 });
+            }
+            builder.finish()
+        };
+        let may_wait = |pause, count, age_ms| after_pause(Some(pause), async { pause_for(&rows(count), age_ms).is_some() }).now_or_never().unwrap();
+        assert!(may_wait(PAUSE_MIN, 500, 5000) && may_wait(BACKLOG_PAUSE_MAX, 1, BACKLOG_AGE_MS));
+        assert!(!may_wait(PAUSE_MIN, 2000, 0) && !may_wait(PAUSE_MIN / 2, 1, 0) && !may_wait(5 * PAUSE_MIN, 1, BACKLOG_AGE_MS));
+        assert_eq!(pause_for(&rows(1), 0), None, "rules and scrapes");
     }
 }

@@ -30,6 +30,8 @@ pub struct Thresholds {
     pub shards_min: usize,
     /// Stores that can hold replicas.
     pub stores: usize,
+    /// New shards for which they have room.
+    pub added_max: usize,
 }
 
 /// Tracks whether the series of a shard are still rising quickly.
@@ -93,7 +95,8 @@ impl Loads {
         let recent = share(shards.iter().map(|known| known.rate).sum(), thresholds.samples);
         let is_small = workspace.generations.len() == 1 && shards.len() < thresholds.shards_min;
         let wanted = if load > SURGE_ABOVE {
-            (n * load * HEADROOM).ceil()
+            // Half of the room stays for other workspaces. A step that does not fit would be refused as a whole.
+            (n * load * HEADROOM).ceil().min(n + (thresholds.added_max / 2).max(1) as f64)
         } else if is_small && recent.max(series) > 1.0 {
             thresholds.shards_min as f64
         } else if has_window && load > 1.0 {

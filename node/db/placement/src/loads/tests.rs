@@ -44,7 +44,7 @@ fn a_busy_leader_is_not_moved_to_get_away_from_a_nearly_idle_one() {
 
 #[test]
 fn c8_shards_follow_the_samples_only_after_long_enough() {
-    let thresholds = Thresholds { samples: 100.0, series: 1000.0, over: seconds(7200), shards_min: 3, stores: 3 };
+    let thresholds = Thresholds { samples: 100.0, series: 1000.0, over: seconds(7200), shards_min: 3, stores: 3, added_max: 1000 };
     let wanted = |n: u64, rate: u64, over: u64| loads(n, rate, over).wanted_shards(&workspace(n), thresholds, seconds(over));
     assert_eq!(wanted(4, 110, 7200), Some(6));
     assert_eq!(wanted(4, 170, 7200), Some(7));
@@ -52,6 +52,7 @@ fn c8_shards_follow_the_samples_only_after_long_enough() {
     assert_eq!(wanted(4, 9999, 7190), None, "one look is no trend");
     assert_eq!((wanted(8, 100, 7200), wanted(8, 20, 7200)), (None, None));
     assert_eq!((wanted(8, 19, 7200), wanted(5, 0, 7200), wanted(3, 0, 7200)), (Some(4), Some(3), None));
+    assert_eq!(loads(4, 9999, 7200).wanted_shards(&workspace(4), Thresholds { added_max: 20, ..thresholds }, seconds(7200)), Some(14));
     let mut counted = loads(4, 500, 7200);
     counted.begin_again(&workspace(4));
     assert_eq!(counted.wanted_shards(&workspace(4), thresholds, seconds(7300)), None);
@@ -63,7 +64,7 @@ fn c8_shards_follow_the_samples_only_after_long_enough() {
 #[test]
 fn c8_resharding_follows_the_load_within_two_hours_at_any_age() {
     const MONTH: u64 = 30 * 86_400;
-    let thresholds = Thresholds { samples: 100.0, series: 0.0, over: WINDOW, shards_min: 1, stores: 3 };
+    let thresholds = Thresholds { samples: 100.0, series: 0.0, over: WINDOW, shards_min: 1, stores: 3, added_max: 1000 };
     let record = workspace(2);
     for (before, after, shards) in [(30, 200, 3), (30, 104, 3), (90, 0, 1), (90, 16, 1)] {
         let mut loads = loads(2, before, MONTH);
@@ -79,7 +80,7 @@ fn c8_resharding_follows_the_load_within_two_hours_at_any_age() {
 
 #[test]
 fn c8_workspace_keeps_its_shards_if_both_thresholds_are_disabled() {
-    let thresholds = Thresholds { samples: 0.0, series: 0.0, over: WINDOW, shards_min: 3, stores: 3 };
+    let thresholds = Thresholds { samples: 0.0, series: 0.0, over: WINDOW, shards_min: 3, stores: 3, added_max: 1000 };
     for rate in [0, 9999] {
         assert_eq!(loads(8, rate, 7200).wanted_shards(&workspace(8), thresholds, seconds(7200)), None);
     }
@@ -87,7 +88,7 @@ fn c8_workspace_keeps_its_shards_if_both_thresholds_are_disabled() {
 
 #[test]
 fn c8_series_that_have_moved_away_are_no_reason_to_grow() {
-    let thresholds = Thresholds { samples: 0.0, series: 100.0, over: WINDOW, shards_min: 1, stores: 3 };
+    let thresholds = Thresholds { samples: 0.0, series: 100.0, over: WINDOW, shards_min: 1, stores: 3, added_max: 1000 };
     let mut loads = Loads::default();
     for at in [0, 7200] {
         loads.note(&ShardLoad { active_series: Some(80), ..load(1, 0, 160) }, seconds(at), WINDOW);
@@ -97,7 +98,7 @@ fn c8_series_that_have_moved_away_are_no_reason_to_grow() {
 
 #[test]
 fn c8_workspace_that_began_small_grows_after_a_minute_of_load() {
-    let thresholds = Thresholds { samples: 100.0, series: 1000.0, over: seconds(7200), shards_min: 3, stores: 3 };
+    let thresholds = Thresholds { samples: 100.0, series: 1000.0, over: seconds(7200), shards_min: 3, stores: 3, added_max: 1000 };
     let wanted = |shards: u64, rate: u64, over: u64| loads(shards, rate, over).wanted_shards(&workspace(shards), thresholds, seconds(over));
     assert_eq!([wanted(1, 500, 60), wanted(1, 500, 50), wanted(3, 500, 60)], [Some(3), None, None]);
     assert_eq!(wanted(1, 99, 86_400), None, "below the thresholds it keeps its single shard");
@@ -135,7 +136,7 @@ fn c8_refused_series_count_only_if_more_shards_could_admit_them() {
     let wanted = |stores, max_series| {
         let mut record = workspace(1);
         record.quotas.max_series = max_series;
-        loads.wanted_shards(&record, Thresholds { samples: 0.0, series: 100.0, over: WINDOW, shards_min: 3, stores }, seconds(60))
+        loads.wanted_shards(&record, Thresholds { samples: 0.0, series: 100.0, over: WINDOW, shards_min: 3, stores, added_max: 1000 }, seconds(60))
     };
     assert_eq!([wanted(1, None), wanted(3, None), wanted(6, None), wanted(6, Some(800))], [None, None, Some(30), Some(10)]);
 }
@@ -149,7 +150,7 @@ proptest! {
         idle_s in 0u64..9000,
         ramp_s in 1u64..800,
     ) {
-        let thresholds = Thresholds { samples: 0.0, series: 1e6, over: WINDOW, shards_min: 3, stores: 30 };
+        let thresholds = Thresholds { samples: 0.0, series: 1e6, over: WINDOW, shards_min: 3, stores: 30, added_max: 1000 };
         let record = workspace(shards);
         let mut loads = Loads::default();
         let first = (0..idle_s + ramp_s + 90).step_by(10).find_map(|at| {
