@@ -99,12 +99,18 @@ fn first_shared(left: &RoaringBitmap, right: &RoaringBitmap) -> Option<u32> {
     let last = left.max()?;
     for _ in 0..JUMPS_MAX {
         let in_right = right.range(candidate..).next().filter(|sid| *sid <= last)?;
-        candidate = left.range(in_right..).next()?;
-        if candidate == in_right {
-            return Some(candidate);
+        if in_right == candidate || left.contains(in_right) {
+            return Some(in_right);
         }
+        candidate = left.range(in_right..).next()?;
     }
     (left & right).min()
+}
+
+/// As [`str::starts_with`]. An empty text may have an unmapped address, at which the vectorized `memcmp` is very slow.
+#[inline]
+pub(crate) fn has_prefix(value: &str, prefix: &str) -> bool {
+    prefix.is_empty() || value.starts_with(prefix)
 }
 
 /// Which values of a label are meant.

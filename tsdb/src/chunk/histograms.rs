@@ -136,12 +136,16 @@ impl HistogramCoder {
             return Err(Corruption::new("more buckets than bytes"));
         }
         self.column.clear();
+        self.column.reserve(columns(&layout) * length);
         for _ in 0..columns(&layout) {
             self.floats.decode(reader.bytes()?, length, &mut self.column)?;
         }
         let first_negative = 3 + layout.positive_buckets.len();
         let values = self.column.as_slice();
+        let positive = values.get(3 * length..first_negative * length).unwrap_or_default().chunks_exact(length);
+        let negative = values.get(first_negative * length..).unwrap_or_default().chunks_exact(length);
         for at in 0..length {
+            let bucket = move |column: &[f64]| column.get(at).copied().unwrap_or(0.0);
             let value = move |column: usize| values.get(column * length + at).copied().unwrap_or(0.0);
             out.push(Arc::new(FloatHistogram {
                 counter_reset_hint: hint(at)?,
@@ -152,8 +156,8 @@ impl HistogramCoder {
                 sum: value(2),
                 positive_spans: layout.positive_spans.clone(),
                 negative_spans: layout.negative_spans.clone(),
-                positive_buckets: (3..first_negative).map(value).collect(),
-                negative_buckets: (first_negative..columns(&layout)).map(value).collect(),
+                positive_buckets: positive.clone().map(bucket).collect(),
+                negative_buckets: negative.clone().map(bucket).collect(),
                 custom_values: Arc::clone(&layout.custom_values),
             }));
         }

@@ -257,15 +257,18 @@ fn unpack_block(reader: &mut Reader<'_>, size: usize, block: &mut [u64]) -> Resu
     if !size.is_multiple_of(8) && bytes.last().is_some_and(|last| last >> (size % 8) != 0) {
         return Err(Corruption::new("value behind a block"));
     }
-    let mut list = [0u64; LIST_MAX];
-    shape.unpack(reader, radix, count, &mut list)?;
-    let mut next = 0;
-    for (places, values) in words.zip(block.chunks_mut(LANE)) {
-        for (at, value) in values.iter_mut().enumerate() {
-            let is_there = places >> at & 1;
-            // The number of the next value is always below that of this one.
-            *value = list.get(next).copied().unwrap_or(0) & is_there.wrapping_neg();
-            next += is_there as usize;
+    shape.unpack(reader, radix, count, block)?;
+    block.get_mut(count..size).unwrap_or_default().fill(0);
+    // No value moves toward the front, so moving the last one first overwrites none.
+    let mut unmoved = count;
+    for (lane, mut places) in words.enumerate().rev() {
+        while let Some(at) = places.checked_ilog2() {
+            places ^= 1_u64 << at;
+            unmoved -= 1;
+            let value = block.get_mut(unmoved).map_or(0, std::mem::take);
+            if let Some(place) = block.get_mut(lane * LANE + at as usize) {
+                *place = value;
+            }
         }
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use super::posting::Posting;
 use super::{Index, Pairs};
-use crate::select::{Merged, Postings, Source, Values, Visit};
+use crate::select::{Merged, Postings, Source, Values, Visit, has_prefix};
 use model::Matcher;
 use model::matcher::MatchOp;
 use roaring::RoaringBitmap;
@@ -36,7 +36,7 @@ impl Source for Index {
             Values::Where { prefix, keep } => {
                 let Some(values) = self.names.get(name) else { return Ok(()) };
                 let from = values.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
-                for (value, pair) in from.take_while(|(value, _)| value.starts_with(prefix)).filter(|(value, _)| keep(value)) {
+                for (value, pair) in from.take_while(|(value, _)| has_prefix(value, prefix)).filter(|(value, _)| keep(value)) {
                     let Some(posting) = self.postings.get(*pair as usize) else { continue };
                     if visit(value, posting.read()).is_break() {
                         break;

@@ -85,9 +85,9 @@ impl HistogramSum {
             [(&mut self.positive, &h.positive_spans, &h.positive_buckets), (&mut self.negative, &h.negative_spans, &h.negative_buckets)]
         {
             if is_same_layout {
-                side.add(spans, counts, |index| index);
+                side.add_side(spans, counts);
             } else {
-                side.add(spans, counts, |index| layout.index(index));
+                indices(spans).zip(counts).for_each(|(index, count)| side.add(layout.index(index), *count));
             }
         }
     }
@@ -164,8 +164,9 @@ impl HistogramSum {
         let mut zero = self.zero_count.clone();
         let is_zero = |index: i32| threshold.is_some_and(|threshold| exponential_bound(index, self.schema) <= threshold);
         let mut finished = |side: &ExactBuckets| {
-            side.iter().filter(|(index, _)| is_zero(**index)).for_each(|(_, count)| zero.merge(count));
-            let outside = side.iter().filter(|(index, _)| !is_zero(**index)).map(|(index, count)| (*index, count.over(n)));
+            let side = side.totals();
+            side.iter().filter(|(index, _)| is_zero(*index)).for_each(|(_, count)| zero.merge(count));
+            let outside = side.iter().filter(|(index, _)| !is_zero(*index)).map(|(index, count)| (*index, count.over(n)));
             spans_of(outside.filter(|(_, count)| *count != 0.0))
         };
         let (positive_spans, positive_buckets) = finished(&self.positive);
@@ -203,9 +204,9 @@ impl HistogramSum {
             return None;
         }
         // Buckets of both sides have the same bounds, so that the bound where the widened zero bucket ends is not cut again.
-        let populated = self.positive.iter().chain(self.negative.iter()).filter(|(_, count)| count.value() != 0.0);
+        let populated = self.positive.totals().into_iter().chain(self.negative.totals()).filter(|(_, count)| count.value() != 0.0);
         let begun = populated.filter(|(index, _)| exponential_bound(index.wrapping_sub(1), self.schema) < greatest);
-        Some(begun.map(|(index, _)| exponential_bound(*index, self.schema)).fold(greatest, f64::max))
+        Some(begun.map(|(index, _)| exponential_bound(index, self.schema)).fold(greatest, f64::max))
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
@@ -220,8 +221,9 @@ impl HistogramSum {
         put_float(out, self.zero_thresholds.1);
         [&self.zero_count, &self.count, &self.sum].into_iter().for_each(|sum| sum.encode(out));
         for side in [&self.positive, &self.negative] {
+            let side = side.totals();
             put_number(out, side.len() as u64);
-            for (index, count) in side.iter() {
+            for (index, count) in &side {
                 put_signed(out, i64::from(*index));
                 count.encode(out);
             }
@@ -268,9 +270,10 @@ fn index(reader: &mut Reader<'_>) -> Result<i32, FrameError> {
 }
 
 fn decode_buckets(reader: &mut Reader<'_>) -> Result<ExactBuckets, FrameError> {
-    let decoded: Result<Vec<_>, FrameError> = (0..reader.count(3)?).map(|_| Ok((index(reader)?, ExactSum::decode(reader)?))).collect();
     let mut buckets = ExactBuckets::default();
-    buckets.merge(decoded?);
+    for _ in 0..reader.count(3)? {
+        buckets.merge(index(reader)?, &ExactSum::decode(reader)?);
+    }
     Ok(buckets)
 }
 
@@ -396,7 +399,19 @@ impl Layout<'_> {
 }
 
 fn merge_buckets(into: &mut ExactBuckets, from: &ExactBuckets, layout: &Layout<'_>) {
-    into.merge(from.iter().map(|(index, count)| (layout.index(*index), count.clone())));
+    for (index, count) in from.totals() {
+        into.merge(layout.index(index), &count);
+    }
+}
+
+/// The indices of the buckets of spans.
+fn indices(spans: &[Span]) -> impl Iterator<Item = i32> + '_ {
+    let mut next = 0i32;
+    spans.iter().flat_map(move |span| {
+        let first = next.wrapping_add(span.offset);
+        next = first.wrapping_add_unsigned(span.length);
+        (0..span.length).map(move |i| first.wrapping_add_unsigned(i))
+    })
 }
 
 /// Spans and counts of buckets in ascending order.

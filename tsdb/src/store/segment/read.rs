@@ -8,7 +8,7 @@ use super::{LISTED_MAX, dictionary_section, postings_section};
 use crate::db::corrupt;
 use crate::error::{Corruption, StoreError};
 use crate::keys::{Family, IndexKey};
-use crate::select::{How, Postings, Source, Values, Visit, combine};
+use crate::select::{How, Postings, Source, Values, Visit, combine, has_prefix};
 use crate::store::dataset::Dataset;
 use crate::store::manifest::StoredPart;
 use crate::store::pack::unpack;
@@ -225,7 +225,7 @@ impl Source for Segment<'_> {
         // Values that begin with the prefix stand together, the first of them perhaps on a page that begins before it.
         let from = name.1.page_of_value(prefix).unwrap_or(0);
         self.values_from(name, from, &mut |value, number| {
-            if !value.starts_with(prefix) {
+            if !has_prefix(value, prefix) {
                 return Ok(if value < prefix { ControlFlow::Continue(()) } else { ControlFlow::Break(()) });
             }
             let mut outcome = ControlFlow::Continue(());

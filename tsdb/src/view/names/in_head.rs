@@ -4,7 +4,7 @@ use super::Among;
 use crate::head::Head;
 use crate::postings::{Index, Pairs};
 use crate::select::{Merged, Postings, Source, is_cheaper, names_into, unlisted_name_values, values_into};
-use crate::view::{ReadError, ReadView, TimeRange};
+use crate::view::{BATCH_SERIES, ReadError, ReadView, TimeRange};
 use roaring::RoaringBitmap;
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashSet};
@@ -15,6 +15,8 @@ const COST_OF_RECORD: u64 = 16;
 
 /// Values that few are in comparison to one.
 const SHORT: u64 = 16;
+/// Slots whose newest times are scanned in the time that it takes to check a series of one value.
+const SLOTS_PER_VALUE: u64 = 512;
 
 /// The series of the head that are asked for.
 struct Asked<'a> {
@@ -45,6 +47,34 @@ impl Asked<'_> {
         self.sids.iter().filter(|sid| self.meets(*sid)).collect()
     }
 
+    /// As [`Self::those_that_meet`], without the series that have the same label names as the one before.
+    fn examples_of_names(&self) -> RoaringBitmap {
+        // The index stores each name once, so its address identifies it.
+        let name_of = |pair: u32| self.index.pair(pair).map(|(name, _)| name.as_ptr());
+        let sids: Vec<u32> = self.sids.iter().collect();
+        let mut examples = RoaringBitmap::new();
+        let mut example: Vec<u32> = Vec::new();
+        for batch in sids.chunks(BATCH_SERIES) {
+            self.head.fetch_for_read(batch, |_| false);
+            for &sid in batch {
+                let Some(series) = self.head.slot_of_sid(sid).and_then(|slot| self.head.series(slot)) else {
+                    // It has left the head, and its record has its names.
+                    examples.extend(self.is_checked.then_some(sid));
+                    continue;
+                };
+                let mut known = example.iter();
+                let is_known =
+                    series.pairs.iter().all(|pair| known.next().is_some_and(|&other| other == pair || name_of(other) == name_of(pair)));
+                if !is_known && self.meets(sid) {
+                    examples.insert(sid);
+                    example.clear();
+                    example.extend(series.pairs.iter());
+                }
+            }
+        }
+        examples
+    }
+
     /// Those that may have no sample in the range: looked for at once, in what tells of all of them; `None` if they are many.
     fn unsure(&self, most: u64) -> Option<RoaringBitmap> {
         if self.is_checked {
@@ -58,7 +88,7 @@ impl Asked<'_> {
         let values = self.index.values_of(name);
         let most = values / COST_IN_HEAD;
         // A look at a few values is less than one at all slots.
-        let is_short = (merged.limit() as u64) < values / SHORT;
+        let is_short = (merged.limit() as u64) < values / SHORT || values < self.index.all().len() / SLOTS_PER_VALUE;
         let Some(unsure) = (if is_short { None } else { self.unsure(most) }) else {
             let Ok(()) = values_into(self.index, name, Some(&|postings| self.any_meets(postings)), merged);
             return;
@@ -96,7 +126,7 @@ impl ReadView {
     ) -> Result<RoaringBitmap, ReadError> {
         self.ask_head(among, told, range, |asked| {
             if asked.cost() < unlisted_name_values(asked.index, merged) {
-                return asked.those_that_meet();
+                return asked.examples_of_names();
             }
             let Ok(()) = names_into(asked.index, Some(&|postings| asked.any_meets(postings)), merged);
             RoaringBitmap::new()
@@ -154,14 +184,8 @@ impl ReadView {
                 names.insert(name.to_owned());
             }
         };
-        // Neighboring series mostly have the same names. The index stores each name once, so its address identifies it.
-        let mut previous = [std::ptr::null(); 64];
         let absent = self.each_in_head(sids, |index, pairs| {
-            for (position, (name, _)) in pairs.iter().filter_map(|pair| index.pair(pair)).enumerate() {
-                if previous.get_mut(position).is_none_or(|known| std::mem::replace(known, name.as_ptr()) != name.as_ptr()) {
-                    add(name);
-                }
-            }
+            pairs.iter().filter_map(|pair| index.pair(pair)).for_each(|(name, _)| add(name));
         })?;
         self.each_labels(&absent, |labels| labels.iter().for_each(|(name, _)| add(name)))?;
         Ok(names.into_iter().collect())

@@ -21,11 +21,16 @@ const SAW_NEGATIVE_INFINITY: u8 = 4;
 const HAS_SPILL: u8 = 8;
 
 impl ExactSum {
-    /// The sum of one float.
-    pub(super) fn of(value: f64) -> Self {
+    /// The sum of two floats.
+    pub(super) fn of_pair(pair: [f64; 2]) -> Self {
         let mut sum = Self::default();
-        sum.add(value);
+        pair.into_iter().for_each(|value| sum.add(value));
         sum
+    }
+
+    /// Returns the two floats that hold the sum, if nothing else does.
+    pub(super) fn as_pair(&self) -> Option<[f64; 2]> {
+        (self.saw == 0 && self.spill.is_none()).then_some([self.high, self.low])
     }
 
     /// Adds any float.

@@ -46,19 +46,22 @@ fn told(sum: &HistogramSum) -> String {
 proptest! {
     #[test]
     fn buckets_hold_the_same_sums_as_a_map(
-        sides in prop::collection::vec((prop::collection::btree_map(-9i32..9, prop::num::f64::ANY, 0..12), 0u32..3), 1..6),
+        sides in prop::collection::vec(
+            prop::collection::btree_map(-9i32..9, prop_oneof![12 => 0.0..9.0f64, 1 => Just(0.0f64), 1 => prop::num::f64::ANY], 0..15),
+            1..12,
+        ),
     ) {
         let mut buckets = ExactBuckets::default();
         let mut model: BTreeMap<i32, ExactSum> = BTreeMap::new();
-        for (side, shift) in sides {
+        for side in sides {
             for (index, count) in side.iter().filter(|(_, count)| **count != 0.0) {
-                model.entry(index >> shift).or_default().add(*count);
+                model.entry(*index).or_default().add(*count);
             }
             let (spans, counts) = spans_of(side.into_iter());
-            buckets.add(&spans, &counts, |index| index >> shift);
+            buckets.add_side(&spans, &counts);
         }
-        let bits = |(index, count): (&i32, &ExactSum)| (*index, count.value().to_bits());
-        prop_assert_eq!(buckets.iter().map(bits).collect::<Vec<_>>(), model.iter().map(bits).collect::<Vec<_>>());
+        let bits = |(index, count): (i32, ExactSum)| (index, count.value().to_bits());
+        prop_assert_eq!(buckets.totals().into_iter().map(bits).collect::<Vec<_>>(), model.into_iter().map(bits).collect::<Vec<_>>());
     }
 
     #[test]

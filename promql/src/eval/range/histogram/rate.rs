@@ -52,6 +52,14 @@ impl Course {
     }
 }
 
+/// As [`FloatHistogram::mul`], with a loop over the positive buckets that becomes vector instructions.
+fn multiply(histogram: &mut FloatHistogram, factor: f64) {
+    let mut buckets = std::mem::take(&mut histogram.positive_buckets);
+    buckets.iter_mut().for_each(|count| *count *= factor);
+    histogram.mul(factor);
+    histogram.positive_buckets = buckets;
+}
+
 fn is_gauge(histogram: &FloatHistogram) -> bool {
     histogram.counter_reset_hint == CounterResetHint::Gauge
 }
@@ -111,7 +119,7 @@ impl RangeCall<'_> {
             (None, None) => return None,
         };
         let seconds = self.windows.range_ms as f64 / 1000.0;
-        result.mul(if self.function == RangeFunction::Rate { factor / seconds } else { factor });
+        multiply(&mut result, if self.function == RangeFunction::Rate { factor / seconds } else { factor });
         Some(result)
     }
 
