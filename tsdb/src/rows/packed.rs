@@ -70,7 +70,7 @@ pub fn pack(rows: &[u8], mut id_of: impl FnMut(u128) -> Option<u32>) -> Option<P
     if rows.len() > ENTRY_BYTES_MAX {
         return None;
     }
-    let (mut reader, mut columns, mut unnamed) = (Rows::new(rows), ColumnWriter::default(), Vec::new());
+    let (mut reader, mut columns, mut unnamed) = (Rows::new(rows), ColumnWriter::for_rows(rows.len() / HEADER_BYTES), Vec::new());
     let mut written = 0;
     while let Some(row) = reader.next() {
         let row = row.ok()?;
@@ -140,6 +140,18 @@ struct ColumnWriter {
 }
 
 impl ColumnWriter {
+    fn for_rows(count: usize) -> Self {
+        let column = || Vec::with_capacity(count + 16);
+        Self {
+            shapes: column(),
+            ordinals: column(),
+            ids: column(),
+            timestamps: column(),
+            values: Vec::with_capacity(count),
+            ..Self::default()
+        }
+    }
+
     fn unchanged(&mut self, rows: &[u8]) {
         if !rows.is_empty() {
             put_varint(&mut self.shapes, UNCHANGED);

@@ -15,6 +15,7 @@
 //! the labels.
 
 mod loan;
+mod overflow;
 
 pub use loan::follow_heads;
 
@@ -25,16 +26,18 @@ use crate::twins::Twins;
 use hashbrown::HashTable;
 use model::Sample;
 use model::labels::METRIC_NAME;
+use overflow::OverflowFilter;
 use parking_lot::{RwLock, RwLockReadGuard};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use storage::shard::twin::Twin;
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_secret};
 
 /// Bytes of a secret that the hash takes.
 const SECRET_BYTES: usize = 192;
-/// What one series takes: its entry, its successor and its share of the table.
-const BYTES_PER_SERIES: usize = size_of::<Entry>() + 4 + 12;
+/// What one series takes: its entry, its successor, and its shares of the table and of the overflow filter.
+const BYTES_PER_SERIES: usize = size_of::<Entry>() + 4 + 12 + FILTER_BYTES_PER_ENTRY;
+const FILTER_BYTES_PER_ENTRY: usize = 4;
 /// Entries by which the list grows at least; it grows by an eighth, so that little of it is ever empty.
 const GROW_MIN: usize = 4096;
 /// A full list is emptied after this many misses per entry, because a single live series keeps a whole [`RUN`].
@@ -196,6 +199,7 @@ struct List {
     successors: Vec<AtomicU32>,
     by_raw: HashTable<u32>,
     twins: Twins,
+    overflow: OnceLock<OverflowFilter>,
     /// Series that were not found since the list was full.
     missed_when_full: AtomicU64,
     /// Whether one of each [`RUN`] entries was found or learned since somebody looked last.
@@ -214,8 +218,7 @@ impl KnownSeries {
     /// Sets aside `bytes` in total for the cache of series IDs, if they are unused and at most half of the budget. Returns whether it did.
     pub(crate) fn lend(&self, bytes: usize) -> bool {
         let list = self.list.read();
-        let is_free = bytes
-            <= (self.bytes_max / 2).min(self.budget_bytes().saturating_sub(list.entries.len() * BYTES_PER_SERIES));
+        let is_free = bytes <= (self.bytes_max / 2).min(self.budget_bytes().saturating_sub(list.entries.len() * BYTES_PER_SERIES));
         if is_free {
             self.lent_bytes.store(bytes, Ordering::Relaxed);
             self.publish(&list);
@@ -235,7 +238,7 @@ impl KnownSeries {
             return;
         }
         let entries_max = self.entries_max();
-        if self.list.read().declines(learned.len(), entries_max) {
+        if self.list.read().declines(learned, entries_max) {
             return;
         }
         let mut list = self.list.write();
@@ -274,17 +277,20 @@ impl KnownSeries {
 
 impl List {
     /// Counts misses, and returns whether the list is full and stays as it is. It then needs no exclusive lock.
-    fn declines(&self, misses: usize, entries_max: usize) -> bool {
+    fn declines(&self, misses: &[Learned], entries_max: usize) -> bool {
         if self.entries.len() < entries_max {
             return false;
         }
-        self.missed_when_full.fetch_add(misses as u64, Ordering::Relaxed);
-        self.found.fetch_add(misses as u64, Ordering::Relaxed);
+        self.missed_when_full.fetch_add(misses.len() as u64, Ordering::Relaxed);
+        self.found.fetch_add(misses.len() as u64, Ordering::Relaxed);
+        let overflow = self.overflow.get_or_init(|| OverflowFilter::new(entries_max * FILTER_BYTES_PER_ENTRY));
+        misses.iter().for_each(|missed| overflow.insert(missed.entry.fp128));
         !self.is_sweep_due(entries_max)
     }
 
     /// Removes the newest entries. The others keep their positions, so the table is rarely built again.
     fn truncate(&mut self, count: usize) {
+        self.overflow.take();
         self.entries.truncate(count);
         self.entries.shrink_to_fit();
         self.successors.truncate(count);
@@ -339,6 +345,9 @@ impl List {
             return;
         }
         *self.found.get_mut() = 0;
+        if self.overflow.get().is_some_and(OverflowFilter::is_full) {
+            self.overflow.take();
+        }
         let in_use: Vec<bool> = self.in_use.iter_mut().map(|run| std::mem::take(run.get_mut())).collect();
         if in_use.iter().filter(|is_in_use| !**is_in_use).count() * ENDED_SHARE < in_use.len() {
             return;
@@ -361,7 +370,10 @@ impl List {
     }
 
     fn bytes(&self) -> usize {
-        self.entries.capacity() * size_of::<Entry>() + self.successors.capacity() * size_of::<AtomicU32>() + self.by_raw.allocation_size()
+        self.entries.capacity() * size_of::<Entry>()
+            + self.successors.capacity() * size_of::<AtomicU32>()
+            + self.by_raw.allocation_size()
+            + self.overflow.get().map_or(0, OverflowFilter::bytes)
     }
 }
 
@@ -473,6 +485,11 @@ impl Lookup<'_> {
             self.found_in_table(at);
         }
         self.list.entries.get(at).copied()
+    }
+
+    /// Whether a series that is not cached has probably been routed before.
+    pub(crate) fn was_routed(&self, fp128: u128) -> bool {
+        self.list.overflow.get().is_some_and(|overflow| overflow.contains(fp128))
     }
 
     /// What to learn of the series that was looked for last and not found, once it was read and admitted.

@@ -313,7 +313,8 @@ impl<'g, 'b> Splitting<'g, 'b> {
         let identified = Identified { twin, ..scratch.identify(ordinal, labels) };
         let missed = self.lookup.as_ref().and_then(|lookup| lookup.entry_of_missed(identified.fp128, identified.placement, twin));
         self.learn(ordinal, missed);
-        identified
+        let was_routed = missed.is_some() && self.lookup.as_ref().is_some_and(|lookup| lookup.was_routed(identified.fp128));
+        if was_routed { Identified { region: &[], ..identified } } else { identified }
     }
 
     fn learn(&mut self, ordinal: u32, missed: Option<Entry>) {

@@ -206,7 +206,7 @@ pub fn run(node: Arc<ScraperHandle>, limits: Limits) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let poll = async {
             loop {
-                tokio::time::sleep(POLL).await;
+                tokio::time::sleep_until(base::ticks::next(POLL)).await;
                 refresh_off_reactor(&node, Read::IfChanged).await;
             }
         };

@@ -72,7 +72,7 @@ pub fn run(node: Arc<ApiHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let mut was_leaderless = BTreeSet::new();
         loop {
-            tokio::time::sleep(ROUND).await;
+            tokio::time::sleep_until(base::ticks::next(ROUND)).await;
             let (meta, leaderless) = (node.cluster().meta().get(), BTreeSet::from_iter(node.cluster().leaderless_groups()));
             // A report outlasts an election, so it names only the groups that had no leader in two rounds.
             let leaderless_groups = leaderless.intersection(&was_leaderless).copied().take(REPORTED_MAX).collect();

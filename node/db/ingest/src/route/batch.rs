@@ -189,7 +189,8 @@ mod tests {
             }
             builder.finish()
         };
-        let may_wait = |pause, count, age_ms| after_pause(Some(pause), async { pause_for(&rows(count), age_ms).is_some() }).now_or_never().unwrap();
+        let may_wait =
+            |pause, count, age_ms| after_pause(Some(pause), async { pause_for(&rows(count), age_ms).is_some() }).now_or_never().unwrap();
         assert!(may_wait(PAUSE_MIN, 500, 5000) && may_wait(BACKLOG_PAUSE_MAX, 1, BACKLOG_AGE_MS));
         assert!(!may_wait(PAUSE_MIN, 2000, 0) && !may_wait(PAUSE_MIN / 2, 1, 0) && !may_wait(5 * PAUSE_MIN, 1, BACKLOG_AGE_MS));
         assert_eq!(pause_for(&rows(1), 0), None, "rules and scrapes");

@@ -31,6 +31,8 @@ struct Table {
     entries: Vec<Entry>,
     by_key: HashTable<u32>,
     since: Option<Instant>,
+    /// Entries without an ID.
+    forgotten: usize,
 }
 
 /// A bounded cache of series IDs. It borrows its memory from [`KnownSeries`].
@@ -42,6 +44,12 @@ fn key(shard: ShardId, fp128: u128) -> [u8; 8] {
 }
 
 impl Table {
+    /// Whether the table has no room for `count` more IDs, and has no forgotten ones to replace.
+    fn declines(&self, count: usize, known: &KnownSeries) -> bool {
+        let is_current = self.since.is_some_and(|since| since.elapsed() < LIFETIME);
+        is_current && self.forgotten == 0 && !known.lend((self.entries.len() + count) * BYTES_PER_SERIES)
+    }
+
     fn find(&self, key: [u8; 8]) -> Option<usize> {
         self.by_key.find(u64::from_le_bytes(key), |at| self.entries[*at as usize].key == key).map(|at| *at as usize)
     }
@@ -71,7 +79,7 @@ impl SeriesIds {
 
     /// Stores the `ids` that `shard` has returned for the series `unnamed`. Each is the ID plus one, or 0.
     pub(super) fn learn(&self, shard: ShardId, unnamed: &[u128], ids: &[u32], known: &KnownSeries) {
-        if ids.is_empty() {
+        if ids.is_empty() || self.0.read().declines(ids.len(), known) {
             return;
         }
         let mut table = self.0.write();
@@ -83,7 +91,7 @@ impl SeriesIds {
         for (fp128, &id) in unnamed.iter().zip(ids).filter(|(_, id)| **id > 0) {
             let key = key(shard, *fp128);
             match table.find(key) {
-                Some(at) => table.entries[at].id = id,
+                Some(at) => table.forgotten -= usize::from(std::mem::replace(&mut table.entries[at].id, id) == 0),
                 None if has_room => table.push(Entry { key, id }),
                 None => {}
             }
@@ -95,7 +103,7 @@ impl SeriesIds {
         let mut table = self.0.write();
         for row in Rows::new(rows).map_while(Result::ok) {
             if let Some(at) = table.find(key(shard, row.fp128)) {
-                table.entries[at].id = 0;
+                table.forgotten += usize::from(std::mem::take(&mut table.entries[at].id) > 0);
             }
         }
     }

@@ -136,7 +136,11 @@ fn c8_refused_series_count_only_if_more_shards_could_admit_them() {
     let wanted = |stores, max_series| {
         let mut record = workspace(1);
         record.quotas.max_series = max_series;
-        loads.wanted_shards(&record, Thresholds { samples: 0.0, series: 100.0, over: WINDOW, shards_min: 3, stores, added_max: 1000 }, seconds(60))
+        loads.wanted_shards(
+            &record,
+            Thresholds { samples: 0.0, series: 100.0, over: WINDOW, shards_min: 3, stores, added_max: 1000 },
+            seconds(60),
+        )
     };
     assert_eq!([wanted(1, None), wanted(3, None), wanted(6, None), wanted(6, Some(800))], [None, None, Some(30), Some(10)]);
 }

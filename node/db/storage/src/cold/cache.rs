@@ -270,7 +270,7 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
             let _ = task::blocking(trim).await;
             cache.transfers().forget_ended();
             metrics::set_cold_cache(cache.used_bytes(), limit_bytes);
-            tokio::time::sleep(ROUND).await;
+            tokio::time::sleep_until(base::ticks::next(ROUND)).await;
         }
     })
 }

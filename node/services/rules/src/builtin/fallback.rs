@@ -50,12 +50,13 @@ pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let (mut fallback, mut evaluated) = (Fallback::default(), Instant::now());
         loop {
-            tokio::time::sleep(POLL).await;
+            let tick = base::ticks::next(POLL);
+            tokio::time::sleep_until(tick).await;
             let Ok(group) = health_group(&node).await else { continue };
             let interval_ms = group.as_ref().map_or(0, |group| group.interval_ms(&Settings::default(), node.local.config()));
             let interval = Duration::from_millis(interval_ms.unsigned_abs()).max(POLL);
-            if evaluated.elapsed() >= interval {
-                evaluated = Instant::now();
+            if tick - evaluated >= interval {
+                evaluated = tick;
                 Box::pin(fallback.round(&node, group, interval)).await;
             }
         }
