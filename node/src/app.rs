@@ -139,9 +139,7 @@ fn run_until_signal(config: Config, stop_on: StopOn, sampler: Option<Box<dyn Sam
                 return Ok(());
             }
         };
-        if let Some(sampler) = sampler {
-            started.node.profiles().install(sampler);
-        }
+        started.node.profiles().install(sampler);
         if let Some(exporter) = exporter {
             started.node.cluster().tasks().spawn("span export", exporter.run(Arc::clone(started.node.cluster().tracer())));
         }

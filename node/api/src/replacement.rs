@@ -68,8 +68,9 @@ impl ReplacementState {
 
 /// Answers `/-/quit`.
 pub(crate) fn quit(node: &ApiHandle) -> Response {
-    if !node.cluster().config().replacement.as_ref().is_some_and(|replacement| replacement.may_quit) {
-        return plain(StatusCode::NOT_FOUND, "404 page not found");
+    let Some(replacement) = &node.cluster().config().replacement else { return plain(StatusCode::NOT_FOUND, "404 page not found") };
+    if !replacement.may_quit {
+        return plain(StatusCode::NOT_FOUND, "404 page not found: /-/quit needs --web.enable-quit");
     }
     node.replacement().quit.notify_one();
     respond::text(StatusCode::OK, "Requesting termination... Goodbye!")

@@ -16,6 +16,7 @@ use proto::node::{DiagnoseReply, DiagnoseRequest};
 use serde_json::json;
 use std::time::Duration;
 
+const STOP_CHECK: Duration = Duration::from_millis(250);
 const SECONDS_DEFAULT: u64 = 30;
 /// The time that another node gets in addition to that of the profile.
 const PEER_TIMEOUT: Duration = Duration::from_secs(20);
@@ -30,6 +31,8 @@ enum DebugError {
     OlderNode { node: StoreId },
     #[error("node {node} is unreachable: {cause}")]
     Unreachable { node: StoreId, cause: String },
+    #[error("the node is starting or stopping")]
+    NotRunning,
     #[error("{message}")]
     Remote { status: StatusCode, message: String },
 }
@@ -41,7 +44,7 @@ impl DebugError {
             Self::Profile(ProfileError::Busy) => StatusCode::CONFLICT,
             Self::Profile(ProfileError::NotBuiltIn | ProfileError::HeapSamplingOff) | Self::OlderNode { .. } => StatusCode::NOT_IMPLEMENTED,
             Self::Profile(ProfileError::Io(_) | ProfileError::HeapDump { .. }) => StatusCode::INTERNAL_SERVER_ERROR,
-            Self::Unreachable { .. } => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Unreachable { .. } | Self::NotRunning => StatusCode::SERVICE_UNAVAILABLE,
             Self::Remote { status, .. } => *status,
         }
     }
@@ -115,12 +118,23 @@ async fn fetch(node: &ApiHandle, endpoint: DebugEndpoint, query: String) -> Resu
     }
 }
 
+/// Takes a profile, which does not delay a shutdown.
+async fn profile(node: &ApiHandle, kind: ProfileKind) -> Result<Bytes, DebugError> {
+    let mut taking = std::pin::pin!(node.profiles().take(kind, node.cluster().clock().now_ms()));
+    while node.profiles().is_installed() && !node.cluster().is_stopping() {
+        if let Ok(profile) = tokio::time::timeout(STOP_CHECK, &mut taking).await {
+            return Ok(profile?.into());
+        }
+    }
+    Err(DebugError::NotRunning)
+}
+
 async fn of_this_node(node: &ApiHandle, endpoint: DebugEndpoint, duration: Duration) -> Result<Bytes, DebugError> {
     let cluster = node.cluster();
     let now_ms = cluster.clock().now_ms();
     Ok(match endpoint {
-        DebugEndpoint::CpuProfile => node.profiles().take(ProfileKind::Cpu(duration), now_ms).await?.into(),
-        DebugEndpoint::HeapProfile => node.profiles().take(ProfileKind::Heap, now_ms).await?.into(),
+        DebugEndpoint::CpuProfile => profile(node, ProfileKind::Cpu(duration)).await?,
+        DebugEndpoint::HeapProfile => profile(node, ProfileKind::Heap).await?,
         DebugEndpoint::NodeSettings => cluster.config().redacted.as_str().to_owned().into(),
         DebugEndpoint::NodeMetrics => cluster.metrics_text().unwrap_or_default().into(),
         DebugEndpoint::NodeStatus => {

@@ -78,17 +78,25 @@ pub(super) enum ProfileKind {
 
 /// Takes the profiles of this node, one at a time.
 #[derive(Debug, Default)]
-pub struct Profiles(OnceLock<Arc<Mutex<Box<dyn Sampler>>>>);
+pub struct Profiles(OnceLock<Option<SharedSampler>>);
+
+type SharedSampler = Arc<Mutex<Box<dyn Sampler>>>;
 
 impl Profiles {
-    /// Sets the sampler, unless there is one.
-    pub fn install(&self, sampler: Box<dyn Sampler>) {
-        self.0.get_or_init(|| Arc::new(Mutex::new(sampler)));
+    /// Sets the sampler of this binary, or records that it has none.
+    pub fn install(&self, sampler: Option<Box<dyn Sampler>>) {
+        self.0.get_or_init(|| sampler.map(|sampler| Arc::new(Mutex::new(sampler))));
+    }
+
+    pub(super) fn is_installed(&self) -> bool {
+        self.0.get().is_some()
     }
 
     /// Returns a gzipped profile. Dropping the future ends the sampling, and the sampler stays locked until its thread is done.
     pub(super) async fn take(&self, kind: ProfileKind, now_ms: Timestamp) -> Result<Vec<u8>, ProfileError> {
-        let sampler = Arc::clone(self.0.get().ok_or(ProfileError::NotBuiltIn)?).try_lock_owned().map_err(|_| ProfileError::Busy)?;
+        let sampler = Arc::clone(self.0.get().and_then(Option::as_ref).ok_or(ProfileError::NotBuiltIn)?)
+            .try_lock_owned()
+            .map_err(|_| ProfileError::Busy)?;
         let (_caller, caller_gone) = mpsc::sync_channel::<()>(1);
         let work = move || -> Result<Vec<u8>, ProfileError> {
             let samples = match kind {

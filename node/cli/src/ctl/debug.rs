@@ -16,7 +16,7 @@ use serde_json::json;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -69,10 +69,15 @@ pub(super) async fn run(args: &CtlArgs, command: &DebugCommand) -> Result<String
     let time_s = SystemClock::default().now_ms().unsigned_abs() / 1000;
     let path = output.clone().unwrap_or_else(|| format!("flotilla-debug-{time_s}.tar.gz").into());
     let unwritable = |source| BundleError::Write { path: path.clone(), source };
-    let file = File::options().write(true).create_new(true).mode(0o600).open(&path).map_err(unwritable)?;
-    let archive = RefCell::new(tar::Builder::new(GzEncoder::new(file, Compression::default())));
+    let create = || File::options().write(true).create_new(true).mode(0o600).open(&path);
+    // The file is only tried here, so that an interruption leaves no broken archive.
+    create().and_then(|_| fs::remove_file(&path)).map_err(unwritable)?;
+    let archive = RefCell::new(tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default())));
     let bundle = DebugBundle { caller, archive, missing: RefCell::default(), time_s, seconds: *seconds };
-    let missing = bundle.write(&nodes).await.inspect_err(|_| drop(fs::remove_file(&path))).map_err(unwritable)?;
+    let missing = bundle.collect_all(&nodes).await.map_err(unwritable)?;
+    let content = bundle.archive.into_inner().into_inner().and_then(GzEncoder::finish).map_err(unwritable)?;
+    let mut file = create().map_err(unwritable)?;
+    file.write_all(&content).and_then(|()| file.sync_all()).inspect_err(|_| drop(fs::remove_file(&path))).map_err(unwritable)?;
     if !missing.is_empty() {
         return Err(BundleError::Incomplete { path, missing }.into());
     }
@@ -83,15 +88,15 @@ pub(super) async fn run(args: &CtlArgs, command: &DebugCommand) -> Result<String
 /// An archive that takes each file as it arrives.
 struct DebugBundle {
     caller: Caller,
-    archive: RefCell<tar::Builder<GzEncoder<File>>>,
+    archive: RefCell<tar::Builder<GzEncoder<Vec<u8>>>>,
     missing: RefCell<BTreeMap<String, String>>,
     time_s: u64,
     seconds: u64,
 }
 
 impl DebugBundle {
-    /// Writes the whole archive, and returns what it lacks.
-    async fn write(self, nodes: &[Node]) -> io::Result<BTreeMap<String, String>> {
+    /// Fills the archive, and returns what it lacks.
+    async fn collect_all(&self, nodes: &[Node]) -> io::Result<BTreeMap<String, String>> {
         for name in ["status", "nodes", "shards", "operators", "workspaces"] {
             self.collect(format!("cluster/{name}.json"), format!("cluster/{name}")).await?;
         }
@@ -100,7 +105,6 @@ impl DebugBundle {
         let missing = self.missing.take();
         let manifest = json!({"ctlVersion": env!("CARGO_PKG_VERSION"), "profileSeconds": self.seconds, "missing": missing});
         self.append("manifest.json", format!("{manifest:#}\n").as_bytes())?;
-        self.archive.into_inner().into_inner()?.finish()?.sync_all()?;
         Ok(missing)
     }
 

@@ -30,7 +30,7 @@ async fn an_abandoned_profile_ends_early_and_excludes_others_until_it_has_ended(
     let profiles = Profiles::default();
     assert!(matches!(profiles.take(ProfileKind::Heap, 0).await, Err(ProfileError::NotBuiltIn)));
     let barrier = Arc::new(Barrier::new(2));
-    profiles.install(Box::new(FakeSampler(Arc::clone(&barrier))));
+    profiles.install(Some(Box::new(FakeSampler(Arc::clone(&barrier)))));
     assert!(profiles.take(ProfileKind::Cpu(Duration::from_secs(86_400)), 0).now_or_never().is_none());
     let meanwhile = profiles.take(ProfileKind::Heap, 0).await;
     barrier.wait();
