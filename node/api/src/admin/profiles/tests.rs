@@ -35,7 +35,7 @@ async fn an_abandoned_profile_ends_early_and_excludes_others_until_it_has_ended(
     let meanwhile = profiles.take(ProfileKind::Heap, 0).await;
     barrier.wait();
     assert!(matches!(meanwhile, Err(ProfileError::Busy)));
-    drop(profiles.0.get().unwrap().lock().await);
+    drop(profiles.0.get().unwrap().as_ref().unwrap().lock().await);
     assert!(profiles.take(ProfileKind::Heap, 0).await.unwrap().starts_with(&[0x1f, 0x8b]));
 }
 
