@@ -1,5 +1,6 @@
 //! Common times for the periodic work of a process, so that one wake-up serves all of it. Heartbeats use them too.
 
+use parking_lot::Mutex;
 use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
@@ -15,7 +16,7 @@ pub(crate) fn epoch() -> Instant {
     EPOCH.get().copied().unwrap_or_else(Instant::now)
 }
 
-fn last_tick(epoch: Instant, period: Duration, now: Instant) -> Instant {
+pub(crate) fn last_tick(epoch: Instant, period: Duration, now: Instant) -> Instant {
     now - Duration::from_nanos((now.saturating_duration_since(epoch).as_nanos() % period.as_nanos().max(1)) as u64)
 }
 
@@ -31,6 +32,21 @@ pub fn interval(period: Duration) -> Interval {
     let mut interval = tokio::time::interval_at(last_tick(epoch(), period, Instant::now()), period);
     interval.set_missed_tick_behavior(MissedTickBehavior::Skip);
     interval
+}
+
+/// The multiples of a period in wall-clock time, so that all nodes choose about the same moments.
+#[derive(Debug, Default)]
+pub struct WallClockTicks(Mutex<Option<Instant>>);
+
+impl WallClockTicks {
+    /// Returns the end of the current period. It is computed once, because rounding would spread the callers over two ticks of the timer.
+    pub fn next(&self, period: Duration, now_ms: impl FnOnce() -> i64) -> Instant {
+        let now = Instant::now();
+        let period_ms = period.as_millis().max(1) as i64;
+        let mut end = self.0.lock();
+        end.take_if(|end| *end <= now);
+        *end.get_or_insert_with(|| now + period - Duration::from_millis(now_ms().rem_euclid(period_ms).unsigned_abs()))
+    }
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use super::{Group, GroupStatus};
 use crate::config::FAST_GROUP_MAX;
+use crate::ticks::last_tick;
 use model::ShardId;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -30,8 +31,8 @@ impl Group {
 /// Returns the first time after `now` at which `shard` sends a heartbeat. Groups share these times, and so their wake-ups and messages.
 fn next_heartbeat(epoch: Instant, shard: ShardId, interval: Duration, now: Instant) -> Instant {
     let phase = if shard <= FAST_GROUP_MAX { 0 } else { (shard.0 % u64::from(SLOW_PHASES)) as u32 };
-    let since_epoch = now.saturating_duration_since(epoch) + interval / SLOW_PHASES * phase;
-    now + interval - Duration::from_nanos((since_epoch.as_nanos() % interval.as_nanos().max(1)) as u64)
+    let lead = interval / SLOW_PHASES * phase;
+    last_tick(epoch, interval, now + lead) + interval - lead
 }
 
 #[cfg(test)]

@@ -2,13 +2,14 @@
 //!
 //! Only a sender that pauses between its requests is delayed. One that sends them back to back would lose throughput.
 
+use base::ticks::WallClockTicks;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// Writes start at multiples of this on the wall clock, so that all nodes choose about the same moments.
-const PERIOD_MS: i64 = 20;
+const PERIOD: Duration = Duration::from_millis(20);
 /// The shortest pause of a connection after which its write may be delayed.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 /// Writes are delayed after this many have arrived within [`PAUSE_MIN`]. They are then from different connections, and a period has
@@ -17,14 +18,10 @@ const SENDERS_MIN: usize = 12;
 
 /// Decides when the writes of a node start.
 #[derive(Debug, Default)]
-pub(super) struct WriteAlignment(Mutex<State>);
-
-#[derive(Debug, Default)]
-struct State {
+pub(super) struct WriteAlignment {
     /// The times of the last writes that followed a pause.
-    arrivals: VecDeque<Instant>,
-    /// The last start. It is computed once, because rounding would spread the writes over two ticks of the timer.
-    start: Option<Instant>,
+    arrivals: Mutex<VecDeque<Instant>>,
+    starts: WallClockTicks,
 }
 
 impl WriteAlignment {
@@ -33,13 +30,11 @@ impl WriteAlignment {
         if pause < PAUSE_MIN {
             return None;
         }
-        let (mut state, now) = (self.0.lock(), Instant::now());
-        let State { arrivals, start } = &mut *state;
+        let mut arrivals = self.arrivals.lock();
+        let now = Instant::now();
         arrivals.push_back(now);
         let oldest = if arrivals.len() > SENDERS_MIN { arrivals.pop_front()? } else { return None };
-        start.take_if(|start| *start <= now);
-        let delay = Duration::from_millis(PERIOD_MS.abs_diff(now_ms.rem_euclid(PERIOD_MS)));
-        (now - oldest < PAUSE_MIN).then(|| *start.get_or_insert(now + delay))
+        (now - oldest < PAUSE_MIN).then(|| self.starts.next(PERIOD, || now_ms))
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! A request waits here only if its leader would make it wait anyway. Replies are separate, so a stuck shard delays no other.
 
+use base::ticks::WallClockTicks;
 use cluster::ClusterHandle;
 use cluster::peers::{header, request};
 use futures::{Stream, StreamExt};
@@ -11,7 +12,7 @@ use proto::node::{WritePart, WritePartReply, WriteReply, WriteRequest};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::shard::runner::{BatchClock, BatchWait};
+use storage::shard::runner::{BATCH_PERIOD, BatchWait};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tsdb::rows::Rows;
@@ -64,8 +65,8 @@ struct OpenBatch {
 /// The batches that this node is about to send.
 #[derive(Debug, Default)]
 pub(crate) struct WriteBatcher {
-    proposals: BatchClock,
-    departures: BatchClock,
+    proposals: WallClockTicks,
+    departures: WallClockTicks,
     /// When the leaders of shards last reported that they batch.
     reports: Mutex<BTreeMap<ShardId, Instant>>,
     open: Mutex<BTreeMap<BatchTarget, OpenBatch>>,
@@ -78,7 +79,7 @@ fn now_ms(cluster: &ClusterHandle) -> i64 {
 impl WriteBatcher {
     /// Returns until when a part may wait in a local shard.
     pub(super) fn wait(&self, cluster: &ClusterHandle, pause: Duration) -> Option<BatchWait> {
-        cluster.config().ingest.batch_wait.then(|| BatchWait { pause, until: self.proposals.next(|| now_ms(cluster)) })
+        cluster.config().ingest.batch_wait.then(|| BatchWait { pause, until: self.proposals.next(BATCH_PERIOD, || now_ms(cluster)) })
     }
 
     pub(super) fn note_report(&self, shard: ShardId, is_batched: bool) {
@@ -91,8 +92,8 @@ impl WriteBatcher {
         }
     }
 
-    /// Adds the parts of one request to the next batch, and returns the receivers of their replies. Gives the parts back if they should be
-    /// sent at once. A receiver fails if the outcome is unknown.
+    /// Adds the parts of a request that may wait to the next batch, and returns the receivers of their replies. Gives the parts back if they
+    /// should be sent at once. A receiver fails if the outcome is unknown.
     pub(super) fn join(
         self: &Arc<Self>,
         cluster: &Arc<ClusterHandle>,
@@ -101,7 +102,7 @@ impl WriteBatcher {
         plain_bytes: usize,
     ) -> Result<Vec<oneshot::Receiver<WritePartReply>>, Vec<WritePart>> {
         let is_batched = |part: &WritePart| self.reports.lock().get(&ShardId(part.shard)).is_some_and(|at| at.elapsed() < REPORT_LIFETIME);
-        if plain_bytes > BATCH_BYTES_MAX || parts.iter().any(|part| part.pause_ms == 0) || !parts.iter().any(is_batched) {
+        if plain_bytes > BATCH_BYTES_MAX || !parts.iter().any(is_batched) {
             return Err(parts);
         }
         let mut open = self.open.lock();
@@ -123,7 +124,7 @@ impl WriteBatcher {
     }
 
     async fn send(self: Arc<Self>, cluster: Arc<ClusterHandle>, target: BatchTarget) {
-        tokio::time::sleep_until(self.departures.next(|| now_ms(&cluster) + LEAD_MS)).await;
+        tokio::time::sleep_until(self.departures.next(BATCH_PERIOD, || now_ms(&cluster) + LEAD_MS)).await;
         let Some(OpenBatch { parts, replies, .. }) = self.open.lock().remove(&target) else { return };
         let BatchTarget { store, workspace } = target;
         let left = super::BUDGET + cluster.groups().sync_allowance();

@@ -11,7 +11,7 @@ mod expiry;
 mod queue;
 mod settings;
 
-pub use batching::{BatchClock, BatchWait};
+pub use batching::{BATCH_PERIOD, BatchWait};
 pub use queue::{WriteQueue, WriteReceipt};
 
 use super::allowance::Allowance;

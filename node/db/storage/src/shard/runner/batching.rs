@@ -1,11 +1,10 @@
 //! Decides which small writes wait for the next common proposal time of their node (`invariants.md` C16).
 
-use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// The time between the proposals of a shard that batches.
-const PERIOD: Duration = Duration::from_millis(50);
+pub const BATCH_PERIOD: Duration = Duration::from_millis(50);
 /// A shard without writes for this long stops batching.
 const QUIET: Duration = Duration::from_millis(200);
 /// A shard batches from this score on. The score is capped at four times as much.
@@ -21,20 +20,6 @@ pub struct BatchWait {
     pub pause: Duration,
     /// The next proposal time.
     pub until: Instant,
-}
-
-/// The ends of batching periods. They are multiples of the period in cluster time, so all nodes choose about the same ones.
-#[derive(Debug, Default)]
-pub struct BatchClock(Mutex<Option<Instant>>);
-
-impl BatchClock {
-    /// Returns the end of the current period. It is computed once, because rounding would spread the callers over two ticks of the timer.
-    pub fn next(&self, now_ms: impl FnOnce() -> i64) -> Instant {
-        let now = Instant::now();
-        let mut end = self.0.lock();
-        end.take_if(|end| *end <= now);
-        *end.get_or_insert_with(|| now + PERIOD - Duration::from_millis(now_ms().rem_euclid(PERIOD.as_millis() as i64).unsigned_abs()))
-    }
 }
 
 /// Whether waiting pays off in one shard.
@@ -54,7 +39,7 @@ impl BatchPolicy {
         // A write that arrived while this sender paused was not its own.
         self.score = match gap {
             _ if gap >= QUIET => 0,
-            _ if gap < pause.min(PERIOD / 2) => (self.score + 1).min(4 * SCORE_MIN),
+            _ if gap < pause.min(BATCH_PERIOD / 2) => (self.score + 1).min(4 * SCORE_MIN),
             _ => self.score.saturating_sub(1),
         };
         self.score >= SCORE_MIN && self.suspended_until.is_none_or(|until| until <= now)
@@ -95,8 +80,8 @@ mod tests {
             while now - began < 6 * SUSPENSION {
                 now += Duration::from_millis(gap_ms);
                 if policy.arrive(now, QUIET) {
-                    now += PERIOD;
-                    waited += PERIOD;
+                    now += BATCH_PERIOD;
+                    waited += BATCH_PERIOD;
                     policy.end_wait(now, 1);
                 }
             }
@@ -109,9 +94,9 @@ mod tests {
             let mut now = Instant::now();
             for (count, gap_ms) in (0..).zip(gaps_ms) {
                 now += Duration::from_millis(gap_ms);
-                prop_assert_eq!(policy.arrive(now, PERIOD), count >= SCORE_MIN);
+                prop_assert_eq!(policy.arrive(now, BATCH_PERIOD), count >= SCORE_MIN);
             }
-            prop_assert!(!policy.arrive(now + QUIET, PERIOD));
+            prop_assert!(!policy.arrive(now + QUIET, BATCH_PERIOD));
         }
     }
 }
