@@ -8,10 +8,13 @@
 mod batching;
 mod eviction;
 mod expiry;
+mod maintenance;
+mod part;
 mod queue;
 mod settings;
 
 pub use batching::{BATCH_PERIOD, BatchWait};
+pub use part::{Lookup, Outcome, QueuedWrite};
 pub use queue::{WriteQueue, WriteReceipt};
 
 use super::allowance::Allowance;
@@ -22,26 +25,22 @@ use base::memory::HeadRoom;
 use bytes::Bytes;
 use cluster::disk::DiskState;
 use cluster::time::{ClusterTime, NoTime, Stamp};
-use cluster::view::{MetaView, Workspace};
+use cluster::view::MetaView;
 use eviction::EarlyEviction;
 use futures::StreamExt;
 use futures::future::{BoxFuture, OptionFuture};
 use futures::stream::FuturesUnordered;
-use meta::LEVEL_USAGE;
 use meta::clock::is_ahead;
-use model::StoreId;
 use model::limits::ENTRY_BYTES_TARGET;
 use model::seal::Seal;
-use queue::Waiting;
+use queue::{PartReply, Waiting};
 use raft::ProposeError;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::oneshot;
 use tsdb::entry::{Continuing, Origin, RulesVersion};
 use tsdb::resolve::{Admission, EntryBuilder, NewSeries, PartError, PartInput};
 use tsdb::store::Day;
-use tsdb::verdict::{ApplyResponse, PartVerdict, SeriesLimit};
+use tsdb::verdict::{ApplyResponse, SeriesLimit};
 
 /// Twice the interval at which nodes report their time to the meta group.
 const CONFIRMATION_AGE_MS_MAX: i64 = 120_000;
@@ -58,52 +57,9 @@ const UPKEEP: Duration = Duration::from_millis(500);
 /// The same while the group hibernates. A write does not wait for it, because settings are checked before each entry.
 const UPKEEP_ASLEEP: Duration = Duration::from_secs(3);
 
-/// One part of one request.
-#[derive(Clone, Debug)]
-pub struct QueuedWrite {
-    /// Names the part across retries.
-    pub batch_id: u128,
-    /// Generation by which the router chose this shard.
-    pub generation: u64,
-    /// Rows as `tsdb::rows` lays them out, or a batch of `tsdb::import`.
-    pub rows: Bytes,
-    /// The sender, if it has twins.
-    pub twin: Option<Arc<Twin>>,
-    /// Whether an imported batch comes from a backup, and so is exempt from the import quota.
-    pub is_restore: bool,
-    /// Whether the rows come from a scrape.
-    pub is_scrape: bool,
-}
-
-/// Which series of a part are active in the workspace, but not in the shard.
-#[derive(Clone, Debug)]
-pub struct Lookup {
-    /// The ordinals of their rows. No series limit applies to them.
-    pub continuing: BTreeSet<u32>,
-    /// [`tsdb::Shard::early_evictions`] before the lookup.
-    pub early_evictions: u64,
-}
-
-/// What became of a part.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Outcome {
-    /// The shard judged it.
-    Applied(PartVerdict),
-    /// Nothing was appended; the leader is elsewhere, if known.
-    NotLeader(Option<StoreId>),
-    /// Nothing was appended: the node cannot take it now.
-    Unavailable(String),
-    /// Nothing was appended: too much is waiting.
-    Overloaded,
-    /// Nothing was appended: the rows lack the labels of a series that the shard does not know.
-    NeedsLabels,
-    /// It may or may not have been appended.
-    Unknown,
-}
-
 /// An entry on its way.
 struct Proposed {
-    replies: Vec<oneshot::Sender<Outcome>>,
+    replies: Vec<PartReply>,
     /// For which room was taken.
     new_series: NewSeries,
 }
@@ -307,7 +263,7 @@ impl Runner {
         for Waiting { part, lookup, reply, .. } in self.local.queue.take() {
             // A series that was evicted after the lookup would be taken for a new one. The router repeats the part.
             if lookup.as_ref().is_some_and(|lookup| lookup.early_evictions != self.local.shard.early_evictions()) {
-                let _ = reply.send(Outcome::Overloaded);
+                reply.send(Outcome::Overloaded);
                 continue;
             }
             let continuing = Continuing { ordinals: lookup.map(|lookup| lookup.continuing).unwrap_or_default(), moving_series };
@@ -317,13 +273,13 @@ impl Runner {
             match builder.add_part_with(&self.local.shard, input, &continuing, |new| self.admit(new, now_ms, &mut new_series)) {
                 Ok(()) => replies.push(reply),
                 Err(PartError::NeedsLabels) => {
-                    let _ = reply.send(Outcome::NeedsLabels);
+                    reply.send(Outcome::NeedsLabels);
                 }
                 Err(PartError::NewSeries) => {
-                    let _ = reply.send(Outcome::Overloaded);
+                    reply.send(Outcome::Overloaded);
                 }
                 Err(e @ PartError::Malformed(_)) => {
-                    let _ = reply.send(Outcome::Unavailable(e.to_string()));
+                    reply.send(Outcome::Unavailable(e.to_string()));
                 }
             }
         }
@@ -365,7 +321,7 @@ impl Runner {
                 result = &mut proposed => result,
                 () = held_up(&disk) => {
                     for reply in entry.replies.drain(..) {
-                        let _ = reply.send(Outcome::Unknown);
+                        reply.send(Outcome::Unknown);
                     }
                     proposed.await
                 }
@@ -380,61 +336,6 @@ impl Runner {
         let outcome = self.may_lead().err().unwrap_or_else(outdated);
         self.local.queue.refuse_all(&outcome);
         self.local.imports.refuse_all(&outcome);
-    }
-
-    /// The next entry that brings the shard's settings up to date with the workspace's, or its time back to the cluster's.
-    fn due_settings(&self) -> Option<Bytes> {
-        let workspace = self.meta.workspace(self.local.workspace.as_str())?;
-        settings::due(&self.local.shard, &workspace.record, self.meta.get().level).or_else(|| {
-            let now_ms = self.time.now().ok()?;
-            self.meta.steps_back(self.local.shard.time_ms(), now_ms).then(|| tsdb::entry::step_back(now_ms))
-        })
-    }
-
-    /// Proposes what is due next: settings, first budgets, then map, other budgets, and the time. The future tells whether that was applied.
-    fn propose_due(&mut self) -> Option<BoxFuture<'static, bool>> {
-        let status = self.local.group.is_leader().then(|| self.local.group.status()).filter(|status| status.is_leader)?;
-        let workspace = self.meta.workspace(self.local.workspace.as_str())?;
-        let is_full = self.disk.is_full();
-        let due = if is_full { self.due_on_full_disk(&workspace, status.term) } else { self.due(&workspace, status.term) };
-        let Some(payload) = due else { return self.propose_forgetting(status.term) };
-        let group = self.local.group.clone();
-        Some(Box::pin(async move {
-            let proposed = group.propose(payload, Some(status.term)).await;
-            if let Err(e) = &proposed {
-                tracing::debug!(shard = %group.shard(), error = %e, "cannot propose a maintenance entry");
-            }
-            proposed.is_ok()
-        }))
-    }
-
-    fn due(&mut self, workspace: &Workspace, term: u64) -> Option<Bytes> {
-        if let Some(entry) = self.due_settings() {
-            return Some(entry);
-        }
-        let shard = Arc::clone(&self.local.shard);
-        let takes_budgets = self.meta.get().level >= LEVEL_USAGE;
-        // With them the count of active series begins: before the map, and so before any sample, it misses none.
-        if takes_budgets && shard.budgets_version() == 0 {
-            return self.local.desk.due(&shard);
-        }
-        if !shard.has_map() {
-            let first = workspace.record.first_map(self.local.id.0);
-            return (!first.is_empty()).then(|| tsdb::entry::open(workspace.record.placement_key, &first));
-        }
-        if takes_budgets && let Some(entry) = self.local.desk.due(&shard) {
-            return Some(entry);
-        }
-        let now = self.stamp(term).ok()?;
-        if let Some(entry) = self.due_expiry(now) {
-            return Some(entry);
-        }
-        if shard.rules_version() >= RulesVersion::V3
-            && let Some(entry) = self.eviction.due(&self.local, &workspace.record, now)
-        {
-            return Some(entry);
-        }
-        shard.wants_evict_idle(now).then(|| tsdb::entry::evict_idle(now))
     }
 }
 
@@ -486,13 +387,13 @@ fn answer(
             let cold_days = response.parts.iter().filter_map(|verdict| verdict.cold_day).collect();
             let mut verdicts = response.parts.into_iter();
             for reply in replies {
-                let _ = reply.send(verdicts.next().map_or(Outcome::Unknown, Outcome::Applied));
+                reply.send(verdicts.next().map_or(Outcome::Unknown, Outcome::Applied));
             }
             cold_days
         }
         Err(outcome) => {
             for reply in replies {
-                let _ = reply.send(outcome.clone());
+                reply.send(outcome.clone());
             }
             Vec::new()
         }

@@ -5,7 +5,7 @@ use super::{Lookup, Outcome, QueuedWrite};
 use model::limits::{ENTRY_BYTES_TARGET, SHARD_PENDING_BYTES_MAX};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
@@ -35,13 +35,30 @@ impl From<Outcome> for WriteReceipt {
     }
 }
 
+/// Takes the outcome of a part to its writer. If it is dropped, the outcome is unknown.
+pub(super) struct PartReply {
+    sender: oneshot::Sender<WriteReceipt>,
+    queued: Instant,
+    taken: Option<Instant>,
+}
+
+impl PartReply {
+    pub(super) fn new(sender: oneshot::Sender<WriteReceipt>) -> Self {
+        Self { sender, queued: Instant::now(), taken: None }
+    }
+
+    pub(super) fn send(self, outcome: Outcome) {
+        let now = Instant::now();
+        let taken = self.taken.unwrap_or(now);
+        let _ = self.sender.send(WriteReceipt { queue_time: taken - self.queued, commit_time: now - taken, ..outcome.into() });
+    }
+}
+
 /// A part and who waits for its outcome.
 pub(super) struct Waiting {
     pub(super) part: QueuedWrite,
     pub(super) lookup: Option<Lookup>,
-    since: Instant,
-    taken: Arc<OnceLock<Instant>>,
-    pub(super) reply: oneshot::Sender<Outcome>,
+    pub(super) reply: PartReply,
 }
 
 #[derive(Default)]
@@ -75,27 +92,21 @@ impl WriteQueue {
 
     /// As [`WriteQueue::write`], for a part whose series may have been looked up, and which may wait for others.
     pub async fn write_with(&self, part: QueuedWrite, lookup: Option<Lookup>, wait: Option<BatchWait>) -> WriteReceipt {
-        let (reply, outcome) = oneshot::channel();
-        let since = Instant::now();
-        let taken = Arc::new(OnceLock::new());
-        let is_batched = match self.push(Waiting { part, lookup, since, taken: Arc::clone(&taken), reply }, wait) {
-            Ok(is_batched) => is_batched,
-            Err(outcome) => return (*outcome).into(),
-        };
-        let outcome = outcome.await.unwrap_or(Outcome::Unknown);
-        let now = Instant::now();
-        let taken = taken.get().copied().unwrap_or(now);
-        WriteReceipt { outcome, is_batched, queue_time: taken - since, commit_time: now - taken }
+        let (sender, receipt) = oneshot::channel();
+        match self.push(Waiting { part, lookup, reply: PartReply::new(sender) }, wait) {
+            Ok(is_batched) => WriteReceipt { is_batched, ..receipt.await.unwrap_or_else(|_| Outcome::Unknown.into()) },
+            Err(outcome) => (*outcome).into(),
+        }
     }
 
     /// Adds a part, and returns whether the shard batches parts like it.
     fn push(&self, waiting: Waiting, wait: Option<BatchWait>) -> Result<bool, Box<Outcome>> {
-        let now = waiting.since;
+        let now = waiting.reply.queued;
         let mut queue = self.queue.lock();
         if queue.closed {
             return Err(Outcome::Unavailable("the replica is closing".to_owned()).into());
         }
-        let is_stuck = queue.parts.front().is_some_and(|first| now - first.since > WAITING_MAX + queue.sync_allowance);
+        let is_stuck = queue.parts.front().is_some_and(|first| now - first.reply.queued > WAITING_MAX + queue.sync_allowance);
         // A part larger than the bound may stand alone.
         let is_full = queue.bytes > 0 && queue.bytes + waiting.part.rows.len() > SHARD_PENDING_BYTES_MAX;
         if is_stuck || is_full {
@@ -146,12 +157,12 @@ impl WriteQueue {
         let mut taken = Vec::new();
         let mut bytes = 0;
         let now = Instant::now();
-        while let Some(next) = queue.parts.front() {
+        while let Some(next) = queue.parts.front_mut() {
             if !taken.is_empty() && bytes + next.part.rows.len() > ENTRY_BYTES_TARGET * 2 {
                 break;
             }
             bytes += next.part.rows.len();
-            let _ = next.taken.set(now);
+            next.reply.taken = Some(now);
             taken.extend(queue.parts.pop_front());
         }
         queue.bytes -= bytes;
@@ -164,8 +175,8 @@ impl WriteQueue {
     /// Takes the first part.
     pub(super) fn take_one(&self) -> Option<Waiting> {
         let mut queue = self.queue.lock();
-        let first = queue.parts.pop_front()?;
-        let _ = first.taken.set(Instant::now());
+        let mut first = queue.parts.pop_front()?;
+        first.reply.taken = Some(Instant::now());
         queue.bytes -= first.part.rows.len();
         Some(first)
     }
@@ -183,7 +194,7 @@ impl WriteQueue {
             std::mem::take(&mut queue.parts)
         };
         for waiting in refused {
-            let _ = waiting.reply.send(outcome.clone());
+            waiting.reply.send(outcome.clone());
         }
     }
 }
@@ -211,13 +222,13 @@ mod tests {
         assert_eq!(queue.take().len(), 1);
         assert_eq!(waiting.await.unwrap(), Outcome::Unknown, "its reply was dropped with what was taken");
 
-        let (reply, still) = oneshot::channel();
-        let since = Instant::now().checked_sub(WAITING_MAX * 2).unwrap();
-        queue.queue.lock().parts.push_back(Waiting { part: part(0), lookup: None, since, taken: Arc::default(), reply });
+        let (sender, still) = oneshot::channel();
+        let queued = Instant::now().checked_sub(WAITING_MAX * 2).unwrap();
+        queue.queue.lock().parts.push_back(Waiting { part: part(0), lookup: None, reply: PartReply { sender, queued, taken: None } });
         assert_eq!(queue.write(part(1)).await, Outcome::Overloaded);
         queue.close();
         queue.refuse_all(&Outcome::Overloaded);
-        assert_eq!(still.await.unwrap(), Outcome::Overloaded);
+        assert_eq!(still.await.unwrap().outcome, Outcome::Overloaded);
         assert!(matches!(queue.write(part(1)).await, Outcome::Unavailable(_)));
     }
 

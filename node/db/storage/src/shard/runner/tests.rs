@@ -2,12 +2,13 @@ use super::*;
 use crate::shard::machine::ShardMachine;
 use meta::{MetaCommand, testing};
 use model::clock::SystemClock;
-use model::{Clock, Generation, ReplicaId, ShardId, WorkspaceId};
+use model::{Clock, Generation, ReplicaId, ShardId, StoreId, WorkspaceId};
 use raft::{FatalHandler, GroupSpec, Groups, Identity, MemoryEngine, RaftConfig, TonicTransport};
 use std::collections::BTreeMap;
 use std::path::Path;
+use tokio::sync::oneshot;
 use tsdb::store::faults::FaultPlan;
-use tsdb::verdict::{Excess, SeriesLimit};
+use tsdb::verdict::{Excess, PartVerdict, SeriesLimit};
 use tsdb::{Db, DbOptions, Shard, ShardConfig, ShardIdentity};
 
 #[tokio::test]
@@ -23,12 +24,12 @@ async fn c9_series_beyond_a_limit_take_no_room_from_others() {
     let (reply, outcome) = oneshot::channel();
     let response = ApplyResponse { parts: vec![verdict.clone()] };
     answer(
-        Proposed { replies: vec![reply], new_series: NewSeries { count: 2, bytes: 800, continuing: 0 } },
+        Proposed { replies: vec![PartReply::new(reply)], new_series: NewSeries { count: 2, bytes: 800, continuing: 0 } },
         Ok(response.encode()),
         &room,
         &Allowance::default(),
     );
-    assert_eq!(outcome.await.unwrap(), Outcome::Applied(verdict));
+    assert_eq!(outcome.await.unwrap().outcome, Outcome::Applied(verdict));
     room.take(1);
     assert!(room.is_left());
     room.take(1);
