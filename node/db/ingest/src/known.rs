@@ -14,27 +14,23 @@
 //! the rules, so neither another workspace's labels are found nor those that were judged by others. Whether the shard still knows the series is the shard's business: one that does not asks for
 //! the labels.
 
+mod key;
 mod loan;
+mod lookup;
 mod overflow;
 
+pub use key::{Key, SymbolHashes};
 pub use loan::follow_heads;
+pub use lookup::Lookup;
 
-use crate::admit::AdmitLimits;
-use crate::decode::{RawSeries, ReferringSeries, Samples, lone_sample};
 use crate::metrics;
 use crate::twins::Twins;
 use hashbrown::HashTable;
-use model::Sample;
-use model::labels::METRIC_NAME;
 use overflow::OverflowFilter;
-use parking_lot::{RwLock, RwLockReadGuard};
+use parking_lot::RwLock;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
-use storage::shard::twin::Twin;
-use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_secret};
 
-/// Bytes of a secret that the hash takes.
-const SECRET_BYTES: usize = 192;
 /// What one series takes: its entry, its successor, and its shares of the table and of the overflow filter.
 const BYTES_PER_SERIES: usize = size_of::<Entry>() + 4 + 12 + FILTER_BYTES_PER_ENTRY;
 const FILTER_BYTES_PER_ENTRY: usize = 4;
@@ -88,98 +84,6 @@ impl Entry {
     }
 }
 
-/// The key of one workspace's entries.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Key {
-    seed: u64,
-    secret: Box<[u8; SECRET_BYTES]>,
-}
-
-impl Key {
-    fn seed(hash_key: u64, limits: &AdmitLimits, rules: u64) -> u64 {
-        let AdmitLimits { labels, label_name_bytes, label_value_bytes, labels_bytes, oldest_ms: _, allows_tenant_id: _ } = limits;
-        let limits = [labels, label_name_bytes, label_value_bytes, labels_bytes].map(|limit| *limit as u64);
-        let mut bytes = [0; 40];
-        for (place, number) in bytes.chunks_exact_mut(8).zip(limits.into_iter().chain([rules])) {
-            place.copy_from_slice(&number.to_le_bytes());
-        }
-        xxh3_64_with_seed(&bytes, hash_key)
-    }
-
-    /// Draws the key of a workspace; `rules` tells its rules from others.
-    #[must_use]
-    pub fn new(hash_key: u64, limits: &AdmitLimits, rules: u64) -> Self {
-        let seed = Self::seed(hash_key, limits, rules);
-        let mut secret = Box::new([0; SECRET_BYTES]);
-        for (i, word) in secret.chunks_exact_mut(8).enumerate() {
-            word.copy_from_slice(&xxh3_64_with_seed(&(i as u64).to_le_bytes(), seed).to_le_bytes());
-        }
-        Self { seed, secret }
-    }
-
-    /// Whether this is the key of the workspace under these limits and rules.
-    #[must_use]
-    pub fn is_of(&self, hash_key: u64, limits: &AdmitLimits, rules: u64) -> bool {
-        self.seed == Self::seed(hash_key, limits, rules)
-    }
-
-    #[inline]
-    pub(crate) fn hash(&self, labels: &[u8]) -> u128 {
-        xxh3_128_with_secret(labels, self.secret.as_slice())
-    }
-}
-
-/// Symbols of a request that are hashed: those of any sender in use; a request with more is read in full.
-const SYMBOLS_MAX: usize = 1 << 16;
-/// Ends the hashes of a series' symbols, so that no label bytes of version 1 are ever mistaken for them.
-const OF_SYMBOLS: u8 = 2;
-
-/// Keyed hashes of the symbols of one request of version 2.
-#[derive(Debug, Default)]
-pub struct SymbolHashes {
-    hashes: Vec<u128>,
-    /// The reference that names the metric.
-    metric_name: Option<u64>,
-    /// Hashes of the symbols of one series, one behind the other.
-    series: Vec<u8>,
-}
-
-impl SymbolHashes {
-    /// Hashes the symbols of a request; false if they are too many.
-    pub fn hash(&mut self, key: &Key, symbols: &[&[u8]]) -> bool {
-        self.hashes.clear();
-        if symbols.len() > SYMBOLS_MAX {
-            return false;
-        }
-        self.hashes.extend(symbols.iter().map(|symbol| key.hash(symbol)));
-        self.metric_name = symbols.iter().position(|symbol| *symbol == METRIC_NAME.as_bytes()).map(|at| at as u64);
-        true
-    }
-
-    /// The hash of a series and the reference to its metric's name (0, the empty text, if it has none); `None` if a reference leads
-    /// nowhere or a name has no value.
-    #[inline]
-    fn of_series(&mut self, key: &Key, series: &ReferringSeries<'_>) -> Option<(u128, u64)> {
-        let Self { hashes, metric_name, series: bytes } = self;
-        bytes.clear();
-        let (mut count, mut metric, mut name, mut is_valid) = (0usize, 0, 0, true);
-        let is_read = series.each_ref(|reference| {
-            match usize::try_from(reference).ok().and_then(|reference| hashes.get(reference)) {
-                Some(hash) => bytes.extend_from_slice(&hash.to_le_bytes()),
-                None => is_valid = false,
-            }
-            if count.is_multiple_of(2) {
-                name = reference;
-            } else if Some(name) == *metric_name {
-                metric = reference;
-            }
-            count += 1;
-        });
-        bytes.push(OF_SYMBOLS);
-        (is_read && is_valid && count.is_multiple_of(2) && count > 0).then(|| (key.hash(bytes), metric))
-    }
-}
-
 /// The series known to one node; bounded.
 #[derive(Debug)]
 pub struct KnownSeries {
@@ -226,12 +130,6 @@ impl KnownSeries {
         is_free
     }
 
-    /// Begins the look-ups of one request.
-    #[must_use]
-    pub fn lookup<'k>(&'k self, key: &'k Key) -> Lookup<'k> {
-        Lookup { list: self.list.read(), key, last: None, next: 0, missed: None, predicted: 0, in_table: 0, new: 0 }
-    }
-
     /// Takes in what a request brought that was not known; its shards should know them by now. `twins` are the request's.
     pub fn learn(&self, learned: &[Learned], twins: &Twins) {
         if learned.is_empty() {
@@ -249,17 +147,19 @@ impl KnownSeries {
         self.publish(&list);
     }
 
-    /// Sets how much unused memory of the heads the cache may take, and frees what is beyond that.
-    pub(crate) fn set_loan(&self, bytes: usize) {
+    /// Sets how much unused memory of the heads the cache may take, and returns whether it must [shrink](Self::shrink).
+    fn set_loan(&self, bytes: usize) -> bool {
         self.borrowed_bytes.store(bytes, Ordering::Relaxed);
         base::metrics::set_memory_share("known_series", self.budget_bytes() as u64);
-        let entries_max = self.entries_max();
         // The tolerance keeps a slowly growing head from taking the lock each time. The heads have twice the loan free.
-        if self.list.read().entries.len() > entries_max + bytes / 2 / BYTES_PER_SERIES {
-            let mut list = self.list.write();
-            list.truncate(entries_max);
-            self.publish(&list);
-        }
+        self.list.read().entries.len() > self.entries_max() + bytes / 2 / BYTES_PER_SERIES
+    }
+
+    /// Frees what is beyond the budget. It blocks lookups for a pass over the table.
+    fn shrink(&self) {
+        let mut list = self.list.write();
+        list.truncate(self.entries_max());
+        self.publish(&list);
     }
 
     fn budget_bytes(&self) -> usize {
@@ -374,152 +274,6 @@ impl List {
             + self.successors.capacity() * size_of::<AtomicU32>()
             + self.by_raw.allocation_size()
             + self.overflow.get().map_or(0, OverflowFilter::bytes)
-    }
-}
-
-/// The look-ups of one request, in the order of its series.
-#[derive(Debug)]
-pub struct Lookup<'k> {
-    list: RwLockReadGuard<'k, List>,
-    key: &'k Key,
-    /// The entry that was found last.
-    last: Option<usize>,
-    /// Where the next series probably stands.
-    next: usize,
-    missed: Option<(u128, u32)>,
-    predicted: u64,
-    in_table: u64,
-    new: u64,
-}
-
-impl Lookup<'_> {
-    /// The series that stands behind the one found last, with the sample that it brings, if this is it and brings one. Only if it is taken,
-    /// [`Lookup::found_expected`] moves on.
-    #[inline]
-    pub fn expected(&self, series: &RawSeries<'_>) -> Option<(&Entry, Sample)> {
-        let entry = self.list.entries.get(self.next)?;
-        let (labels, rest) = series.bytes().split_at_checked(entry.labels_bytes as usize)?;
-        let sample = lone_sample(rest)?;
-        (self.key.hash(labels) == entry.raw).then_some((entry, sample))
-    }
-
-    /// Takes note that the series behind the one found last was found.
-    #[inline]
-    pub fn found_expected(&mut self) {
-        self.predicted += 1;
-        self.advance(self.next);
-    }
-
-    /// Records that the entry `at` was found in the table, and predicts it the next time.
-    fn found_in_table(&mut self, at: usize) {
-        if let Some(successor) = self.last.and_then(|last| self.list.successors.get(last)) {
-            successor.store(at as u32, Ordering::Relaxed);
-        }
-        self.in_table += 1;
-        self.advance(at);
-    }
-
-    #[inline]
-    fn advance(&mut self, at: usize) {
-        self.list.note_found(at);
-        self.last = Some(at);
-        self.next = self.list.successors.get(at).map_or(0, |successor| successor.load(Ordering::Relaxed) as usize);
-    }
-
-    /// What is known of a series, and its samples. `None` if it must be read as a whole.
-    #[inline]
-    pub fn find<'a>(&mut self, series: &RawSeries<'a>) -> Option<(Entry, Samples<'a>)> {
-        if let Some(entry) = self.list.entries.get(self.next)
-            && let Some(labels) = series.bytes().get(..entry.labels_bytes as usize)
-            && self.key.hash(labels) == entry.raw
-            && let Some(samples) = series.samples_behind(labels.len())
-        {
-            let entry = *entry;
-            self.found_expected();
-            return Some((entry, samples));
-        }
-        self.find_in_table(series)
-    }
-
-    fn find_in_table<'a>(&mut self, series: &RawSeries<'a>) -> Option<(Entry, Samples<'a>)> {
-        self.missed = None;
-        self.new += 1;
-        let labels = series.leading_labels();
-        let labels_bytes = u32::try_from(labels.len()).ok().filter(|n| *n > 0)?;
-        let samples = series.samples_behind(labels.len())?;
-        let raw = self.key.hash(labels);
-        let Some(at) = self.list.find(raw) else {
-            self.missed = Some((raw, labels_bytes));
-            return None;
-        };
-        self.new -= 1;
-        self.found_in_table(at as usize);
-        Some((*self.list.entries.get(at as usize)?, samples))
-    }
-
-    /// What is known of a series of version 2, the series, and the reference to its metric's name. `None` if it must be read as a whole.
-    #[inline]
-    pub fn find_referring<'a>(&mut self, series: &RawSeries<'a>, symbols: &mut SymbolHashes) -> Option<(Entry, ReferringSeries<'a>, u64)> {
-        let hashed = series.referring().and_then(|referring| Some((symbols.of_series(self.key, &referring)?, referring)));
-        let Some(((raw, metric), referring)) = hashed else {
-            self.missed = None;
-            self.new += 1;
-            return None;
-        };
-        Some((self.find_hashed(raw)?, referring, metric))
-    }
-
-    /// What is known of a series by a hash, under the same key, of everything that its labels depend on.
-    #[inline]
-    pub(crate) fn find_hashed(&mut self, raw: u128) -> Option<Entry> {
-        let predicted = self.list.entries.get(self.next).is_some_and(|entry| entry.raw == raw);
-        let Some(at) = (if predicted { Some(self.next) } else { self.list.find(raw).map(|at| at as usize) }) else {
-            self.missed = Some((raw, 0));
-            self.new += 1;
-            return None;
-        };
-        self.missed = None;
-        if predicted {
-            self.found_expected();
-        } else {
-            self.found_in_table(at);
-        }
-        self.list.entries.get(at).copied()
-    }
-
-    /// Whether a series that is not cached has probably been routed before.
-    pub(crate) fn was_routed(&self, fp128: u128) -> bool {
-        self.list.overflow.get().is_some_and(|overflow| overflow.contains(fp128))
-    }
-
-    /// What to learn of the series that was looked for last and not found, once it was read and admitted.
-    #[must_use]
-    pub fn entry_of_missed(&self, fp128: u128, placement: u64, twin: u32) -> Option<Entry> {
-        self.missed.map(|(raw, labels_bytes)| Entry { raw, fp128, placement, labels_bytes, twin })
-    }
-
-    /// The same of one that rules drop.
-    #[must_use]
-    pub fn entry_of_dropped(&self) -> Option<Entry> {
-        self.entry_of_missed(0, 0, DROPPED)
-    }
-
-    /// Has nothing learned of the series that was looked for last.
-    pub fn forget_missed(&mut self) {
-        self.missed = None;
-    }
-
-    /// The twin that entries of the list have under a number.
-    #[must_use]
-    pub fn twin(&self, number: u32) -> Option<&Arc<Twin>> {
-        self.list.twins.get(number)
-    }
-}
-
-impl Drop for Lookup<'_> {
-    fn drop(&mut self) {
-        self.list.found.fetch_add(self.predicted + self.in_table, Ordering::Relaxed);
-        metrics::count_known_series_lookups(self.predicted, self.in_table, self.new);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Lends unused memory of the pool `heads` to the series cache.
 
 use crate::IngestHandle;
-use base::ticks;
+use base::{task, ticks};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +11,10 @@ pub async fn follow_heads(node: Arc<IngestHandle>) {
     loop {
         rounds.tick().await;
         let free_bytes = node.storage().head_room().left_bytes().min(node.cluster().shares().heads);
-        node.known().set_loan(usize::try_from(free_bytes / 2).unwrap_or(0));
+        if node.known().set_loan(usize::try_from(free_bytes / 2).unwrap_or(0)) {
+            let known = Arc::clone(node.known());
+            // This fails only while the node stops.
+            let _ = task::blocking(move || known.shrink()).await;
+        }
     }
 }

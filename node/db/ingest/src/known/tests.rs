@@ -1,4 +1,5 @@
 use super::*;
+use crate::admit::AdmitLimits;
 use crate::decode::WriteRequestReader;
 use prost::Message;
 use proto::prometheus::{Label, Sample, TimeSeries, WriteRequest};
@@ -124,7 +125,9 @@ fn c16_borrowed_memory_is_used_and_given_back() {
     let key = Key::new(HASH_KEY, &limits(), 0);
     let request = body((0..200).map(|i| series(&format!("m{i}"), 1)).collect());
     for loan in [0, 100, 20, 150, 0] {
-        known.set_loan(loan * BYTES_PER_SERIES);
+        if known.set_loan(loan * BYTES_PER_SERIES) {
+            known.shrink();
+        }
         assert!(known.list.read().entries.len() <= 10 + loan);
         pass(&known, &key, &request);
         assert!(pass(&known, &key, &request).into_iter().flatten().eq(0..10 + loan as u128));
