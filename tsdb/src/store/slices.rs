@@ -75,6 +75,8 @@ pub(crate) struct SliceCache {
     kept: HashMap<u32, StoredSlice>,
     /// The unused bytes of the budget that all shards of the node share.
     free_bytes: Arc<AtomicUsize>,
+    #[cfg(test)]
+    pub(crate) loads: usize,
 }
 
 impl SliceCache {
@@ -101,6 +103,10 @@ impl SliceCache {
             *self = Self::default();
             self.manifest = Arc::downgrade(&view.manifest);
             self.free_bytes = Arc::clone(&view.dataset.engine().slice_bytes_free);
+        }
+        #[cfg(test)]
+        {
+            self.loads += 1;
         }
         self.keep_loaded();
         let mut decoder = SliceDecoder::default();

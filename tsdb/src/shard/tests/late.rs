@@ -58,6 +58,21 @@ proptest! {
 }
 
 #[test]
+fn the_late_samples_of_a_part_are_read_together_and_those_of_the_next_part_are_cached() {
+    let mut replica = Replica::new();
+    let first_ms = T0 / STEP_MS * STEP_MS - STEP_MS;
+    let rows = |step| (0..500).map(|number| (series(number), first_ms + step, 1.0)).collect::<Vec<_>>();
+    for step in 0..3 {
+        replica.write(T0, 1 + step as u128, &rows(step));
+    }
+    flush(&replica.shard);
+    for step in 0..2 {
+        assert_eq!(replica.write(T0, 4 + step as u128, &rows(step)).unchanged, 500);
+        assert_eq!(replica.shard.slices.lock().loads, 2, "one for the first sample, and one for all others");
+    }
+}
+
+#[test]
 fn c16_cached_slices_stay_within_their_budget_and_are_freed() {
     let mut replica = Replica::new();
     let rows = |t| (0..15_000).map(|number| (series(number), t, 1.0)).collect::<Vec<_>>();

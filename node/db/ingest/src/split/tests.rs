@@ -330,3 +330,24 @@ fn rows_with_labels_may_fill_more_parts_of_the_same_shards() {
     assert!(whole.parts.len() > 1, "a part in the place of another is not the same part");
     assert_eq!(lacking.samples, whole.samples);
 }
+
+#[test]
+fn series_beyond_a_full_cache_are_routed_without_labels() {
+    let list = generations(&[(i64::MIN, &[7])]);
+    let admit = AdmitLimits::new(0);
+    for count in (100u32..250).step_by(37) {
+        let timeseries = (0..count).map(|n| series(&[("__name__", "up"), ("n", &n.to_string())], &[(1000, 1.0)])).collect();
+        let body = WriteRequest { timeseries, metadata: vec![] }.encode_to_vec();
+        let known = KnownSeries::new(6 << 10);
+        let rules = SplitRules { known: Some(&known), ..SplitRules::new(&admit, &list, KEY) };
+        let rows_with_labels = || {
+            let request = Splitter::default().split_decoded(Version::V1, &body, &rules).unwrap();
+            assert!(!request.learned.is_empty(), "the cache holds only some of {count} series");
+            known.learn(&request.learned, &request.twins);
+            Rows::new(&request.parts[0].rows).map(Result::unwrap).filter(|row| !row.labels.is_empty()).count()
+        };
+        assert_eq!(rows_with_labels(), count as usize);
+        assert!(rows_with_labels() > 0);
+        assert_eq!(rows_with_labels(), 0);
+    }
+}

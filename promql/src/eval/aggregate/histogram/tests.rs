@@ -60,8 +60,9 @@ proptest! {
             let (spans, counts) = spans_of(side.into_iter());
             buckets.add_side(&spans, &counts);
         }
-        let bits = |(index, count): (i32, ExactSum)| (index, count.value().to_bits());
-        prop_assert_eq!(buckets.totals().into_iter().map(bits).collect::<Vec<_>>(), model.into_iter().map(bits).collect::<Vec<_>>());
+        let found: Vec<_> = buckets.totals().into_iter().map(|(index, count)| (index, count.value().to_bits())).collect();
+let expected: Vec<_> = model.into_iter().map(|(index, count)| (index, count.value().to_bits())).collect();
+        prop_assert_eq!(found, expected);
     }
 
     #[test]
