@@ -35,6 +35,7 @@ SAMPLE = re.compile(r"^([a-zA-Z_:][\w:]*)(\{.*\})? (\S+)$", re.MULTILINE)
 # The share of the scraped samples that each server must receive for its figures to count.
 DELIVERED_MIN = 0.9
 RSS_READINGS = 50
+CHECKPOINT_SECONDS = "flotilla_checkpoint_seconds_sum"
 PEER_BYTES = "flotilla_peer_sent_bytes_total"
 
 
@@ -145,6 +146,7 @@ class Totals:
     cpu_seconds: float
     written_bytes: int
     peer_bytes: float
+    checkpoint_seconds: float
 
 
 def read_totals(sender_url: str, servers: dict[str, Server]) -> dict[str, Totals]:
@@ -161,7 +163,10 @@ def read_totals(sender_url: str, servers: dict[str, Server]) -> dict[str, Totals
         )
         nodes = [url.removesuffix("/api/v1/write") for url in server.spec["write"].split(",")]
         peer_bytes = sum_metric(nodes, PEER_BYTES) if len(nodes) > 1 else 0
-        totals[name] = Totals(time.monotonic(), sent - retried - failed, failed, server.cpu_seconds(), server.written_bytes(), peer_bytes)
+        checkpoint_seconds = sum_metric(nodes, CHECKPOINT_SECONDS)
+        totals[name] = Totals(
+            time.monotonic(), sent - retried - failed, failed, server.cpu_seconds(), server.written_bytes(), peer_bytes, checkpoint_seconds
+        )
     return totals
 
 
@@ -188,6 +193,7 @@ def figures(name: str, rss_mib: float, before: Totals, after: Totals, expected_r
         "Mean RSS (MiB)": rss_mib,
         "Written to disk (bytes per sample)": (after.written_bytes - before.written_bytes) / samples,
         "Between nodes (bytes per sample)": (after.peer_bytes - before.peer_bytes) / samples,
+        "Time in checkpoints (s)": after.checkpoint_seconds - before.checkpoint_seconds,
     }
 
 

@@ -27,10 +27,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from launcher import BenchmarkError, Json, Server, is_free, prepared, run_main
+from launcher import BenchmarkError, Json, Server, is_free, prepared, run_main, wait_for
 
 HERE = Path(__file__).resolve().parent
 RELATIVE_TOLERANCE = 1e-9
+QUIET_CPU_SHARE = 0.25
+QUIET_TIMEOUT_S = 300
 
 
 class Workload:
@@ -67,6 +69,13 @@ class Workload:
         return self.tsload("verify", **self.data, url=url, every=self.args.verify_every)[0] if self.args.verify_every else None
 
 
+def is_quiet(server: Server) -> bool:
+    """Watches the server for a second. A checkpoint or a merge that is still running belongs to the cost of writes, not of queries."""
+    cpu_before = server.cpu_seconds()
+    time.sleep(1)
+    return server.cpu_seconds() - cpu_before < QUIET_CPU_SHARE
+
+
 def measure(name: str, server: Server, workload: Workload) -> Json:
     """Returns the server's entry in rows.json."""
     api = server.spec["api"]
@@ -82,6 +91,8 @@ def measure(name: str, server: Server, workload: Workload) -> Json:
     row["rss_after_write_MiB"] = server.memory_mib("VmRSS")
     row["rss_peak_MiB"] = server.memory_mib("VmHWM")
     time.sleep(workload.args.settle)
+    if not wait_for(lambda: is_quiet(server), QUIET_TIMEOUT_S):
+        raise BenchmarkError(f"the server is still busy {QUIET_TIMEOUT_S} s after the writes")
     row["settled_cpu_s_per_M"] = (server.cpu_seconds() - cpu_before) / samples * 1e6
 
     cpu_before = server.cpu_seconds()
@@ -228,7 +239,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--churn", type=float, default=0, help="fraction of the instances that is replaced every 240 scrapes")
     add("--connections", type=int, default=4, help="parallel write connections (default: %(default)s)")
     add("--batch", type=int, default=2000, help="samples per request (default: %(default)s)")
-    add("--settle", type=float, default=15, help="seconds between writing and querying (default: %(default)s)")
+    add("--settle", type=float, default=15, help="least seconds between writing and querying (default: %(default)s)")
     add("--repeat", type=int, default=5, help="runs of each query (default: %(default)s)")
     add("--verify-every", type=int, default=97, metavar="N", help="read back every Nth series, or none with 0 (default: %(default)s)")
     add("--out", type=Path, default=Path("sidebyside-out"), help="directory for rows.json and query results (default: %(default)s)")
