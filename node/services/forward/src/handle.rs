@@ -99,6 +99,11 @@ impl ForwardHandle {
         self.interceptor.get_or_init(|| interceptor);
     }
 
+    /// Reads from `shards` in place of the database, for simulations.
+    pub fn replace_shards(&mut self, shards: Arc<dyn Shards>) {
+        self.shards = shards;
+    }
+
     pub(crate) fn interceptor(&self) -> Option<&Interceptor> {
         self.interceptor.get()
     }

@@ -33,7 +33,7 @@ struct Account {
 
 /// A slot in use. Dropping it charges the workspace for the time that it was held.
 #[derive(Debug)]
-pub(crate) struct Slot {
+pub struct Slot {
     share: FairShare,
     workspace: String,
     began: Instant,

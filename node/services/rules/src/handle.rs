@@ -5,7 +5,7 @@ use crate::builtin::fallback::Reported;
 use crate::detours::ReceiverRoutes;
 use crate::evaluator::Cache;
 use crate::evaluator::outage::monitor::WriteMonitor;
-use crate::fair_share::FairShare;
+use crate::fair_share::{FairShare, Slot};
 use crate::group::Leader;
 use base::config::Address;
 use db_client::leadership::Leaders;
@@ -39,7 +39,7 @@ pub struct RulesHandle {
     pub(crate) write_monitor: WriteMonitor,
     pub(crate) rule_templates: FairShare,
     /// Separate from `rule_templates`, so that the rules of a workspace do not delay its notifications.
-    pub(crate) notification_templates: FairShare,
+    notification_templates: FairShare,
     pub(crate) test_notifications: test_notification::Limiter,
     pub(crate) fallback_alerts: Reported,
     /// The URLs that label the counters of notifications.
@@ -93,6 +93,11 @@ impl RulesHandle {
     /// Lets the rules of `prometheus.yml` run whose samples are stored. Under `flotilla prometheus`, they wait for this call.
     pub fn set_imported_history(&self, history: ImportedHistory) {
         self.imported_history.send_replace(history);
+    }
+
+    /// Waits for the turn of a workspace to render a notification.
+    pub async fn notification_slot(&self, workspace: &str) -> Option<Slot> {
+        self.notification_templates.acquire(workspace).await
     }
 
     /// The connector for all addresses that workspaces choose.

@@ -51,6 +51,11 @@ impl TestNode {
 
     /// Starts a node, which with a `replacement` has taken the place of a Prometheus. It imports nothing.
     pub async fn start_as(replacement: Option<Replacement>, flags: &[&str]) -> Self {
+        Self::start_with(replacement, flags, |_| {}).await
+    }
+
+    /// As [`Self::start_as`], and lets `prepare` change the services before their tasks start.
+    pub async fn start_with(replacement: Option<Replacement>, flags: &[&str], prepare: impl FnOnce(&mut Services)) -> Self {
         model::threads::run_inline();
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("prometheus.yml");
@@ -69,7 +74,8 @@ impl TestNode {
         let host = MemoryHost { started: Instant::now() };
         let machines = Machines::default();
         let db = database::open(config, &host, identity, Peers::default(), None, None, Arc::new(machines.clone())).unwrap();
-        let services = Services::new(Arc::clone(&db));
+        let mut services = Services::new(Arc::clone(&db));
+        prepare(&mut services);
         scraper::file::load(&services.scraper).unwrap();
         database::open_meta(&db, false).await.unwrap();
         db.spawn_tasks();

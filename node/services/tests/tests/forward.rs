@@ -8,6 +8,8 @@ mod wire;
 
 #[path = "forward/rejections.rs"]
 mod rejections;
+#[path = "forward/succession.rs"]
+mod succession;
 
 use axum::http::{HeaderMap, Response};
 use bytes::Bytes;
@@ -61,7 +63,11 @@ struct Sender {
 impl Sender {
     /// `answer` also gets the number of earlier requests to the same destination.
     async fn start(flags: &[&str], answer: impl Fn(usize, &Request) -> Response<Bytes> + Send + Sync + 'static) -> Self {
-        let sender = Self { node: TestNode::start(flags).await, requests: Arc::default() };
+        Self::on(TestNode::start(flags).await, answer)
+    }
+
+    fn on(node: TestNode, answer: impl Fn(usize, &Request) -> Response<Bytes> + Send + Sync + 'static) -> Self {
+        let sender = Self { node, requests: Arc::default() };
         let requests = Arc::clone(&sender.requests);
         sender.node.services.forward.intercept(Arc::new(move |url, headers, body| {
             let message = snap::raw::Decoder::new().decompress_vec(&body).unwrap().into();

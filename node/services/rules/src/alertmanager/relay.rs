@@ -92,7 +92,7 @@ pub(super) async fn send(node: &RulesHandle, workspace: &str, message: &mut Mess
 /// Makes the attempt for the leader.
 pub(crate) async fn serve(node: &RulesHandle, workspace: &str, mut request: Request) -> Result<Outcome, CallError> {
     let reached = std::mem::take(&mut request.reached);
-    let slot = node.notification_templates.acquire(workspace).await;
+    let slot = node.notification_slot(workspace).await;
     let record = node.metadata.view().workspace(workspace).ok_or_else(|| CallError::NoWorkspace { workspace: workspace.to_owned() })?;
     let stored = node.metadata.fetch_optional(record.record.service.alert_manager.as_ref()).await.map_err(CallError::unavailable)?;
     let additions = node.definitions.alertmanager_additions(workspace);

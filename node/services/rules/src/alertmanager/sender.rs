@@ -291,7 +291,7 @@ impl Sender {
     }
 
     async fn render(&self, delivery: &Arc<Delivery>) -> Result<Message, Failure> {
-        let slot = self.node.notification_templates.acquire(self.leader.workspace()).await;
+        let slot = self.node.notification_slot(self.leader.workspace()).await;
         let external_url = external_url(&self.node, self.leader.workspace());
         let (loaded, delivery) = (Arc::clone(&self.loaded), Arc::clone(delivery));
         let now_ms = self.leader.now().unwrap_or(delivery.notification.mark.time_ms);

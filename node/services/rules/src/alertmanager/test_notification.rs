@@ -138,7 +138,7 @@ fn data(receiver: &str, mut labels: KeyValues, external_url: &str, now_ms: i64) 
 
 /// The error is the text for the user.
 async fn attempt(node: &RulesHandle, workspace: &str, test: Arc<Test>, index: usize) -> Result<(), String> {
-    let slot = node.notification_templates.acquire(workspace).await;
+    let slot = node.notification_slot(workspace).await;
     let rendered = task::blocking(move || {
         let (_slot, definition) = (slot, &test.loaded.definition);
         let notification = Notification {

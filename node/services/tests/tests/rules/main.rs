@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "clippy knows test functions, but not the helpers of a test binary")]
 
+mod deliveries;
 mod edits;
 mod evaluation;
 mod pauses;

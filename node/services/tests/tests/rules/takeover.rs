@@ -13,13 +13,16 @@ use tokio::time::{advance, sleep};
 
 const HOUR_MS: i64 = 3_600_000;
 /// Expressions, each with the hours of history that it needs.
-const RULES: [(&str, i64); 6] = [
+const RULES: [(&str, i64); 8] = [
     ("absent(m)", 1),
     ("absent_over_time(m[5h])", 5),
     ("absent(m offset 1d)", 25),
     ("absent_over_time(rate(m[1d])[2d:1h])", 72),
     ("r1 or vector(0)", 5),
     ("r4 or r2 or vector(0)", 25),
+    // Without a metric name, a selector can match the results of every rule.
+    (r#"count({job="j"}) or vector(0)"#, 72),
+    (r#"count({job="j", __name__!~"r.*"}) or vector(0)"#, 1),
 ];
 
 #[tokio::test(start_paused = true)]
