@@ -1,9 +1,13 @@
 //! The slow log, the export of spans and debug bundles. The profiles of the optimized binary are tested in `deploy/tests`.
 
 use crate::support::peers::run_script;
-use crate::support::{Machines, Single, Up, ctl, ctl_text, eventually, free_ports, get, key_flag, run};
+use crate::support::{Machines, PATIENCE, Single, Up, ctl, ctl_command, ctl_text, eventually, free_ports, get, key_flag, run};
+use axum::Router;
+use axum::http::{StatusCode, Uri};
+use serde_json::json;
 use std::fs;
 use std::process::Command;
+use std::sync::mpsc;
 
 #[test]
 fn a_bundle_has_every_node_and_no_secret_or_names_what_it_lacks() {
@@ -32,6 +36,53 @@ fn a_bundle_has_every_node_and_no_secret_or_names_what_it_lacks() {
     let error = bundle("partial").unwrap_err();
     assert_eq!(error.matches("is unreachable").count(), 3, "{error}");
     assert!(content("partial").contains("node.name = \"bundle-0\""));
+}
+
+/// Starts a mock node that answers the routes under `/debug` with `status`, or never. Returns its URL and the requests to those routes.
+async fn failing_node(status: Option<StatusCode>) -> (String, mpsc::Receiver<Uri>) {
+    let (asked, requests) = mpsc::sync_channel(16);
+    let answer = move |uri: Uri| async move {
+        if !uri.path().starts_with("/debug") {
+            let node = json!({
+                "id": 1, "name": "n", "zone": "", "state": "up", "level": 11, "replicas": 0, "groupsMax": 0, "preferredLeader": 0,
+                "isShortOfRoom": false, "httpAddress": "", "rpcAddress": "",
+            });
+            return (StatusCode::OK, json!({"status": "success", "data": [node]}).to_string());
+        }
+        asked.try_send(uri).unwrap();
+        match status {
+            Some(status) => (status, "the cause".to_owned()),
+            None => std::future::pending().await,
+        }
+    };
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let router = Router::new().fallback(answer);
+    tokio::spawn(async move { axum::serve(listener, router).await });
+    (url, requests)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_bundle_gives_up_on_a_node_only_if_it_is_unavailable() {
+    for (status, expected) in [(StatusCode::SERVICE_UNAVAILABLE, 1), (StatusCode::NOT_IMPLEMENTED, 5)] {
+        let (url, requests) = failing_node(Some(status)).await;
+        let dir = tempfile::tempdir().unwrap();
+        let error = run(ctl_command(&url, &["debug", "bundle"]).current_dir(dir.path())).unwrap_err();
+        assert_eq!(error.matches("the cause").count(), 5, "{error}");
+        assert_eq!(requests.try_iter().count(), expected, "{status}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_interrupted_bundle_leaves_no_file() {
+    let (url, requests) = failing_node(None).await;
+    let dir = tempfile::tempdir().unwrap();
+    let mut child = ctl_command(&url, &["debug", "bundle"]).current_dir(dir.path()).spawn().unwrap();
+    let request = requests.recv_timeout(PATIENCE);
+    child.kill().unwrap();
+    child.wait().unwrap();
+    assert_eq!(request.unwrap().to_string(), "/debug/status?node=1");
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
 }
 
 #[test]

@@ -16,7 +16,6 @@ use proto::node::{DiagnoseReply, DiagnoseRequest};
 use serde_json::json;
 use std::time::Duration;
 
-const STOP_CHECK: Duration = Duration::from_millis(250);
 const SECONDS_DEFAULT: u64 = 30;
 /// The time that another node gets in addition to that of the profile.
 const PEER_TIMEOUT: Duration = Duration::from_secs(20);
@@ -31,8 +30,6 @@ enum DebugError {
     OlderNode { node: StoreId },
     #[error("node {node} is unreachable: {cause}")]
     Unreachable { node: StoreId, cause: String },
-    #[error("the node is starting or stopping")]
-    NotRunning,
     #[error("{message}")]
     Remote { status: StatusCode, message: String },
 }
@@ -44,7 +41,7 @@ impl DebugError {
             Self::Profile(ProfileError::Busy) => StatusCode::CONFLICT,
             Self::Profile(ProfileError::NotBuiltIn | ProfileError::HeapSamplingOff) | Self::OlderNode { .. } => StatusCode::NOT_IMPLEMENTED,
             Self::Profile(ProfileError::Io(_) | ProfileError::HeapDump { .. }) => StatusCode::INTERNAL_SERVER_ERROR,
-            Self::Unreachable { .. } | Self::NotRunning => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Unreachable { .. } | Self::Profile(ProfileError::NotRunning) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Remote { status, .. } => *status,
         }
     }
@@ -118,15 +115,9 @@ async fn fetch(node: &ApiHandle, endpoint: DebugEndpoint, query: String) -> Resu
     }
 }
 
-/// Takes a profile, which does not delay a shutdown.
 async fn profile(node: &ApiHandle, kind: ProfileKind) -> Result<Bytes, DebugError> {
-    let mut taking = std::pin::pin!(node.profiles().take(kind, node.cluster().clock().now_ms()));
-    while node.profiles().is_installed() && !node.cluster().is_stopping() {
-        if let Ok(profile) = tokio::time::timeout(STOP_CHECK, &mut taking).await {
-            return Ok(profile?.into());
-        }
-    }
-    Err(DebugError::NotRunning)
+    let cluster = node.cluster();
+    Ok(node.profiles().take_until(kind, cluster.clock().now_ms(), || cluster.is_stopping()).await?.into())
 }
 
 async fn of_this_node(node: &ApiHandle, endpoint: DebugEndpoint, duration: Duration) -> Result<Bytes, DebugError> {

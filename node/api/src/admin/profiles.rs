@@ -15,6 +15,7 @@ use tokio::sync::Mutex;
 /// Samples per second of CPU time. It is not 100, so that it does not run in step with timers.
 pub const CPU_HERTZ: i32 = 99;
 pub(super) const CPU_SECONDS: RangeInclusive<u64> = 1..=api_types::PROFILE_SECONDS_MAX;
+const STOP_CHECK: Duration = Duration::from_millis(250);
 
 /// Why there is no profile.
 #[derive(Debug, thiserror::Error)]
@@ -25,6 +26,9 @@ pub enum ProfileError {
     /// The operator has replaced the allocator's options.
     #[error("heap sampling is off; unset MALLOC_CONF or add prof:true to it, and restart the node")]
     HeapSamplingOff,
+    /// The sampler is not installed yet, or the node has been told to stop.
+    #[error("the node is starting or stopping")]
+    NotRunning,
     /// Only one runs at a time.
     #[error("another profile of this node is in progress")]
     Busy,
@@ -88,12 +92,24 @@ impl Profiles {
         self.0.get_or_init(|| sampler.map(|sampler| Arc::new(Mutex::new(sampler))));
     }
 
-    pub(super) fn is_installed(&self) -> bool {
-        self.0.get().is_some()
+    /// Takes a profile, which does not delay a shutdown.
+    pub(super) async fn take_until(
+        &self,
+        kind: ProfileKind,
+        now_ms: Timestamp,
+        is_stopping: impl Fn() -> bool,
+    ) -> Result<Vec<u8>, ProfileError> {
+        let mut taking = std::pin::pin!(self.take(kind, now_ms));
+        while self.0.get().is_some() && !is_stopping() {
+            if let Ok(profile) = tokio::time::timeout(STOP_CHECK, &mut taking).await {
+                return profile;
+            }
+        }
+        Err(ProfileError::NotRunning)
     }
 
     /// Returns a gzipped profile. Dropping the future ends the sampling, and the sampler stays locked until its thread is done.
-    pub(super) async fn take(&self, kind: ProfileKind, now_ms: Timestamp) -> Result<Vec<u8>, ProfileError> {
+    async fn take(&self, kind: ProfileKind, now_ms: Timestamp) -> Result<Vec<u8>, ProfileError> {
         let sampler = Arc::clone(self.0.get().and_then(Option::as_ref).ok_or(ProfileError::NotBuiltIn)?)
             .try_lock_owned()
             .map_err(|_| ProfileError::Busy)?;

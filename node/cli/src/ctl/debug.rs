@@ -4,7 +4,7 @@ use super::{Caller, CtlError, TIMEOUT, answer, read};
 use crate::args::CtlArgs;
 use api_types::PROFILE_SECONDS_MAX;
 use api_types::cluster::Node;
-use axum::http::{Method, StatusCode};
+use axum::http::{Method, Response, StatusCode};
 use bytes::Bytes;
 use clap::Subcommand;
 use flate2::Compression;
@@ -98,7 +98,8 @@ impl DebugBundle {
     /// Fills the archive, and returns what it lacks.
     async fn collect_all(&self, nodes: &[Node]) -> io::Result<BTreeMap<String, String>> {
         for name in ["status", "nodes", "shards", "operators", "workspaces"] {
-            self.collect(format!("cluster/{name}.json"), format!("cluster/{name}")).await?;
+            let response = self.fetch(&format!("cluster/{name}")).await;
+            self.record(format!("cluster/{name}.json"), content_of(response))?;
         }
         let of_nodes = futures::stream::iter(nodes).map(|node| self.collect_node(node.id)).buffer_unordered(NODES_AT_ONCE);
         of_nodes.collect::<Vec<_>>().await.into_iter().collect::<io::Result<()>>()?;
@@ -108,34 +109,37 @@ impl DebugBundle {
         Ok(missing)
     }
 
+    /// Gives up on a node once it is unavailable, because each further request would wait as long for a frozen one.
     async fn collect_node(&self, id: u64) -> io::Result<()> {
-        for (name, route) in [("status.json", "status"), ("settings.txt", "settings"), ("metrics.txt", "metrics")] {
-            self.collect(format!("node-{id}/{name}"), format!("debug/{route}?node={id}")).await?;
-        }
+        let cpu_route = format!("pprof/profile?seconds={}&", self.seconds);
+        let mut files = vec![("status.json", "status?"), ("settings.txt", "settings?"), ("metrics.txt", "metrics?")];
         if self.seconds > 0 {
             // The heap comes first, so that it does not show the memory of the CPU profiler.
-            self.collect(format!("node-{id}/heap.pb.gz"), format!("debug/pprof/heap?node={id}")).await?;
-            self.collect(format!("node-{id}/cpu.pb.gz"), format!("debug/pprof/profile?node={id}&seconds={}", self.seconds)).await?;
+            files.extend([("heap.pb.gz", "pprof/heap?"), ("cpu.pb.gz", cpu_route.as_str())]);
+        }
+        let mut unavailable: Option<Response<Bytes>> = None;
+        for (name, route) in files {
+            let response = match unavailable {
+                Some(response) => Ok(response),
+                None => self.fetch(&format!("debug/{route}node={id}")).await,
+            };
+            unavailable = response.as_ref().ok().filter(|response| response.status() == StatusCode::SERVICE_UNAVAILABLE).cloned();
+            self.record(format!("node-{id}/{name}"), content_of(response))?;
         }
         Ok(())
     }
 
-    async fn collect(&self, name: String, route: String) -> io::Result<()> {
-        match self.fetch(&route).await {
+    async fn fetch(&self, route: &str) -> Result<Response<Bytes>, CtlError> {
+        let Caller { client, url, credentials } = &self.caller;
+        Ok(client.ask(Method::GET, &format!("{url}/{route}"), &[], credentials).await?)
+    }
+
+    fn record(&self, name: String, content: Result<Bytes, CtlError>) -> io::Result<()> {
+        match content {
             Ok(content) => self.append(&name, &content)?,
             Err(error) => drop(self.missing.borrow_mut().insert(name, error.to_string())),
         }
         Ok(())
-    }
-
-    async fn fetch(&self, route: &str) -> Result<Bytes, CtlError> {
-        let Caller { client, url, credentials } = &self.caller;
-        let response = client.ask(Method::GET, &format!("{url}/{route}"), &[], credentials).await?;
-        if response.status() == StatusCode::NOT_FOUND && !response.headers().contains_key("x-go-pprof") {
-            return Err(CtlError::Refused("the node at --url runs an older version, or a proxy hides this route".to_owned()));
-        }
-        read(&response)?;
-        Ok(response.into_body())
     }
 
     fn append(&self, name: &str, content: &[u8]) -> io::Result<()> {
@@ -147,4 +151,13 @@ impl DebugBundle {
         header.set_mtime(self.time_s);
         self.archive.borrow_mut().append_data(&mut header, format!("flotilla-debug/{name}"), content)
     }
+}
+
+fn content_of(response: Result<Response<Bytes>, CtlError>) -> Result<Bytes, CtlError> {
+    let response = response?;
+    if response.status() == StatusCode::NOT_FOUND && !response.headers().contains_key("x-go-pprof") {
+        return Err(CtlError::Refused("the node at --url runs an older version, or a proxy hides this route".to_owned()));
+    }
+    read(&response)?;
+    Ok(response.into_body())
 }

@@ -39,6 +39,24 @@ async fn an_abandoned_profile_ends_early_and_excludes_others_until_it_has_ended(
     assert!(profiles.take(ProfileKind::Heap, 0).await.unwrap().starts_with(&[0x1f, 0x8b]));
 }
 
+#[tokio::test]
+async fn a_starting_node_does_not_claim_that_it_lacks_profilers() {
+    let profiles = Profiles::default();
+    assert!(matches!(profiles.take_until(ProfileKind::Heap, 0, || false).await, Err(ProfileError::NotRunning)));
+    profiles.install(None);
+    assert!(matches!(profiles.take_until(ProfileKind::Heap, 0, || false).await, Err(ProfileError::NotBuiltIn)));
+}
+
+#[tokio::test]
+async fn a_running_profile_ends_when_the_node_stops() {
+    let profiles = Profiles::default();
+    profiles.install(Some(Box::new(FakeSampler(Arc::new(Barrier::new(1))))));
+    let sampler = profiles.0.get().unwrap().as_ref().unwrap();
+    let is_sampling = || sampler.try_lock().is_err();
+    let result = profiles.take_until(ProfileKind::Cpu(Duration::from_secs(60)), 0, is_sampling).await;
+    assert!(matches!(result, Err(ProfileError::NotRunning)));
+}
+
 #[test]
 fn a_heap_sample_stands_for_the_period_or_for_its_own_size_and_a_malformed_dump_is_refused() {
     let dump = "heap_v2/1048576\n  t*: 9: 9 [0: 0]\n@ 0x1 0xa\n  t*: 2: 32 [0: 0]\n  t0: 2: 32 [0: 0]\n@ 0x2\n  t*: 0: 0 [0: 0]\n\
