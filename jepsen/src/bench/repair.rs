@@ -1,4 +1,7 @@
 //! Measures how long the cluster takes to replace the replicas of a dead node, and how much that slows writes.
+//!
+//! A repair must leave room for writes: each node limits what it sends, and no write fails or waits for a copy. Both bounds follow from
+//! the transfer rate. The growth of the latency is only reported, because here the copies of all nodes load the same cores and disk.
 
 use super::disk_probe::DiskProbe;
 use super::idle::{mib, until_led};
@@ -15,8 +18,11 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-/// The 99th percentile of writes may grow by this factor.
-const GROWTH_MAX: f64 = 1.5;
+/// Snapshots that a node may send at a time, each at the transfer rate.
+const SENDS_MAX: f64 = 2.0;
+/// A node's count may include this much of the time before the measurement, because it counts a block after the wait for it.
+const HEAD_START: Duration = Duration::from_secs(1);
+const RATE_FLAG: &str = "--cluster.transfer-rate";
 /// With fewer writes during the repair, the 99th percentile is just the slowest of them.
 const WRITES_MIN: usize = 200;
 /// Replicas of stored data on each node, so that a repair has several rounds.
@@ -45,6 +51,20 @@ pub struct Plan {
     pub time: Duration,
     /// Bytes that each node stores, roughly.
     pub node_bytes: u64,
+    /// The transfer rate of the nodes, in MiB per second.
+    pub transfer_mib: u64,
+}
+
+/// The snapshots of a repair.
+#[derive(Debug, Clone, Copy)]
+struct Copies {
+    /// The duration of the repair.
+    seconds: f64,
+    /// The most that one node has sent.
+    busiest_mib: f64,
+    replica_mib: f64,
+    /// The transfer rate.
+    mib_per_second: f64,
 }
 
 /// The live writes of one phase.
@@ -55,16 +75,22 @@ struct Writes {
     failed: usize,
 }
 
-/// Kills the last node of a loaded cluster. Returns the report, and whether writes kept their bound during the repair.
+/// Kills the last node of a loaded cluster. Returns the report, and whether the repair kept its bounds.
 ///
 /// # Errors
-/// If the cluster has fewer than four nodes, does not come up, refuses the data, or does not finish the repair.
+/// If the flags set the transfer rate, or the cluster has fewer than four nodes, does not come up, refuses the data, or does not finish
+/// the repair.
 pub async fn repair(plan: &Plan) -> Result<(String, bool), RunError> {
     let nodes = plan.setup.nodes;
     if nodes < 4 {
         return Err(RunError::NotStarted("a repair needs a node to spare: use --nodes 4 or more".to_owned()));
     }
-    let flags = [plan.setup.flags.clone(), vec![format!("--cluster.replace-after={}s", REPLACE_AFTER.as_secs())]].concat();
+    if plan.setup.flags.iter().any(|flag| flag.starts_with(RATE_FLAG)) {
+        return Err(RunError::NotStarted(format!("the bounds depend on {RATE_FLAG}: set it with --transfer-mib")));
+    }
+    let mut flags = plan.setup.flags.clone();
+    flags.push(format!("--cluster.replace-after={}s", REPLACE_AFTER.as_secs()));
+    flags.push(format!("{RATE_FLAG}={}MiB", plan.transfer_mib));
     let cluster = run::local(Setup { flags, ..plan.setup.clone() }).await?;
     let client = Client::new(&cluster.addresses()[..nodes - 1])?;
     let mut workspaces = Vec::new();
@@ -87,21 +113,31 @@ pub async fn repair(plan: &Plan) -> Result<(String, bool), RunError> {
     sleep(SETTLE / 4).await;
     take();
     sleep(plan.time).await;
-    let ((before, disk_before), copied_before) = (take(), copied_bytes(&client).await?);
+    let (before, disk_before) = take();
     cluster.kill(nodes - 1).await;
     // Elections and the time until the node counts as dead are not part of the repair.
     sleep(REPLACE_AFTER).await;
     take();
     let began = Instant::now();
+    let sent_before = sent_bytes(&client).await?;
     until_replaced(&client, nodes).await?;
-    let (seconds, (during, disk_during)) = (began.elapsed().as_secs_f64(), take());
-    let copied = mib(copied_bytes(&client).await?.saturating_sub(copied_before));
+    let (during, disk_during) = take();
+    let sent_after = sent_bytes(&client).await?;
+    let seconds = began.elapsed().as_secs_f64();
     senders.shutdown().await;
     let findings = Findings::default();
     cluster.reap(&findings).await;
     cluster.stop_all().await;
 
-    let (last, passed) = verdict(&before, &during, seconds, findings.is_clean());
+    let sent: Vec<u64> = sent_after.into_iter().zip(sent_before).map(|(end, start)| end.saturating_sub(start)).collect();
+    let copied = mib(sent.iter().sum());
+    let copies = Copies {
+        seconds,
+        busiest_mib: mib(sent.iter().copied().max().unwrap_or(0)),
+        replica_mib: mib(plan.node_bytes / REPLICAS_PER_NODE as u64),
+        mib_per_second: plan.transfer_mib as f64,
+    };
+    let (last, passed) = verdict(&before, &during, copies, findings.is_clean());
     let mut lines = vec![
         format!("{nodes} nodes: {copied:.0} MiB of snapshots in {seconds:.1} s, {:.1} MiB/s", copied / seconds),
         format!("before: {}; slowest sync outside the nodes {disk_before:.1} ms", before.text()),
@@ -118,12 +154,25 @@ impl Writes {
     }
 }
 
-fn verdict(before: &Writes, during: &Writes, seconds: f64, is_clean: bool) -> (String, bool) {
-    let growth = percentile(&during.took, 99) / percentile(&before.took, 99).max(f64::MIN_POSITIVE);
-    let (failed, measured) = (before.failed + during.failed, during.took.len());
-    let passed = is_clean && growth <= GROWTH_MAX && failed == 0 && measured >= WRITES_MIN;
+/// `sent` and `waited` are fractions of their bounds.
+fn verdict(before: &Writes, during: &Writes, copies: Copies, is_clean: bool) -> (String, bool) {
+    let seconds = copies.seconds;
+    let sent = copies.busiest_mib / (SENDS_MAX * copies.mib_per_second * (seconds + HEAD_START.as_secs_f64()));
+    let before_ms = percentile(&before.took, 99);
+    let during_ms = percentile(&during.took, 99);
+    let copy_ms = 1000.0 * copies.replica_mib / copies.mib_per_second;
+    // If a copy held up the writes of its shard, they would wait for half of it on average.
+    let waited = (during_ms - before_ms).max(0.0) / (copy_ms / 2.0);
+    let growth = during_ms / before_ms.max(f64::MIN_POSITIVE);
+    let failed = before.failed + during.failed;
+    let measured = during.took.len();
+    let is_measured = measured >= WRITES_MIN && copies.busiest_mib > 0.0;
+    let passed = is_clean && is_measured && failed == 0 && sent <= 1.0 && waited <= 1.0;
     let word = if passed { "OK" } else { "FAILED" };
-    (format!("{word} repair_s={seconds:.1} writes={growth:.2} failed={failed} measured={measured}"), passed)
+    (
+        format!("{word} repair_s={seconds:.1} writes={growth:.2} failed={failed} measured={measured} sent={sent:.2} waited={waited:.2}"),
+        passed,
+    )
 }
 
 /// Writes one workspace's part of the stored data, with timestamps of the last hour.
@@ -174,13 +223,13 @@ async fn until_replaced(client: &Client, number: usize) -> Result<(), RunError> 
     Err(RunError::Harness(format!("the replicas of {name} were not replaced within {} s", REPAIR_MAX.as_secs())))
 }
 
-/// The bytes of snapshots that all nodes of `client` have received.
-async fn copied_bytes(client: &Client) -> Result<u64, RunError> {
-    let mut bytes = 0;
+/// The bytes of snapshots that each node of `client` has sent.
+async fn sent_bytes(client: &Client) -> Result<Vec<u64>, RunError> {
+    let mut bytes = Vec::new();
     for node in 0..client.nodes() {
         let text = client.metrics(node).await.map_err(RunError::Harness)?;
-        let values = text.lines().filter_map(|line| line.strip_prefix("flotilla_raft_snapshot_bytes_total{direction=\"received\"} "));
-        bytes += values.filter_map(|value| value.parse::<u64>().ok()).sum::<u64>();
+        let values = text.lines().filter_map(|line| line.strip_prefix("flotilla_raft_snapshot_bytes_total{direction=\"sent\"} "));
+        bytes.push(values.filter_map(|value| value.parse::<u64>().ok()).sum::<u64>());
     }
     Ok(bytes)
 }
@@ -189,11 +238,30 @@ async fn copied_bytes(client: &Client) -> Result<u64, RunError> {
 mod tests {
     use super::*;
 
+    /// A copy takes two seconds, and a node may send 32 MiB.
+    const COPIES: Copies = Copies { seconds: 7.0, busiest_mib: 16.0, replica_mib: 4.0, mib_per_second: 2.0 };
+
+    fn writes(us: u64, count: usize, failed: usize) -> Writes {
+        Writes { took: vec![us; count], failed }
+    }
+
     #[test]
-    fn slow_failed_or_too_few_writes_fail() {
-        let writes = |us, count, failed| Writes { took: vec![us; count], failed };
-        let judged = |during: Writes| verdict(&writes(1000, 200, 0), &during, 7.0, true);
-        assert_eq!(judged(writes(1500, 200, 0)), ("OK repair_s=7.0 writes=1.50 failed=0 measured=200".to_owned(), true));
-        assert!([writes(1510, 200, 0), writes(1000, 200, 1), writes(1000, 199, 0)].into_iter().all(|during| !judged(during).1));
+    fn blocked_failed_or_too_few_writes_fail() {
+        let judged = |during: Writes| verdict(&writes(10_000, 200, 0), &during, COPIES, true);
+        let expected = "OK repair_s=7.0 writes=2.00 failed=0 measured=200 sent=0.50 waited=0.01";
+        assert_eq!(judged(writes(20_000, 200, 0)), (expected.to_owned(), true));
+        // One lane waits for the end of one copy.
+        let mut blocked = writes(10_000, 680, 0);
+        blocked.took.extend((1..=20_u64).map(|step| step * 100_000));
+        assert!([blocked, writes(10_000, 200, 1), writes(10_000, 199, 0)].into_iter().all(|during| !judged(during).1));
+    }
+
+    #[test]
+    fn a_repair_without_snapshots_or_above_the_transfer_rate_fails() {
+        let steady = writes(10_000, 200, 0);
+        for sent in 0..64_u32 {
+            let copies = Copies { busiest_mib: f64::from(sent), ..COPIES };
+            assert_eq!(verdict(&steady, &steady, copies, true).1, (1..=32).contains(&sent), "{sent} MiB");
+        }
     }
 }
