@@ -32,7 +32,7 @@ COPY flotilla /usr/local/bin/flotilla
 RUN flotilla version || { echo "The binary does not run on the base image. Use docker build, which compiles it in a container." >&2; exit 1; }
 
 FROM ${BUILD_IMAGE} AS toolchain
-RUN apt-get update && apt-get install -y --no-install-recommends clang libclang-dev nodejs npm python3
+RUN apt-get update && apt-get install -y --no-install-recommends clang libclang-dev nodejs npm python3 python3-venv libsnappy-dev zlib1g-dev
 ENV CARGO_TARGET_DIR=/target
 WORKDIR /src
 
@@ -43,10 +43,14 @@ RUN scripts/cargo-skeleton /skeleton
 
 FROM toolchain AS build
 COPY .cargo/config.toml .cargo/
-COPY scripts/rocksdb-cxx scripts/rustc-per-checkout scripts/
+COPY scripts/conda-env scripts/install scripts/nodejs scripts/packages scripts/python-env scripts/rocksdb scripts/rocksdb-cxx \
+     scripts/rustc-per-checkout scripts/
+# On x86-64, this points cargo at the prebuilt RocksDB that the tests use, unless ROCKSDB_COMPILE is 1.
+ARG ROCKSDB_COMPILE
+RUN scripts/install --no-fallback
 COPY --from=skeleton /skeleton .
 RUN cargo build --release --locked --package node --bin flotilla
-COPY scripts/npm-ui scripts/nodejs scripts/
+COPY scripts/npm-ui scripts/
 COPY ui/package.json ui/package-lock.json ui/
 # The script installs the locked packages before it runs any command.
 RUN scripts/npm-ui --version

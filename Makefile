@@ -77,7 +77,7 @@ tools: install ## Build optimized: flotilla, the test harnesses jepsen and sim a
 	cargo build --release --locked --workspace --examples --bins
 
 install: ## Install the build's dependencies, and point cargo at them
-	@scripts/install
+	@scripts/install $(ROCKSDB_FLAGS)
 
 # Clippy's outputs have the same names in every checkout. The argument with this checkout's path makes it check them again.
 # Nothing is linked, so JEMALLOC_OVERRIDE saves the build of jemalloc.
@@ -95,8 +95,8 @@ fmt: ## Format all code
 	cargo fmt --all
 	scripts/npm-ui run format
 
-# The compiled RocksDB uses less memory than the prebuilt one: docs/benchmarks.md.
-BUILD_SHIPPED := $(MAKE) build ROCKSDB_COMPILE=1
+# Packages and images link the same RocksDB as the tests.
+BUILD_SHIPPED := $(MAKE) build ROCKSDB_FLAGS=--no-fallback
 
 dist: ## Write a tarball and a Debian package to ./dist
 	$(BUILD_SHIPPED)
@@ -112,7 +112,7 @@ ifeq ($(IMAGE_LIBC),$(shell printf '%s\n' "$(IMAGE_LIBC)" "$(or $(HOST_LIBC),oth
 	$(BUILD_SHIPPED)
 	scripts/image "$(RELEASE)/flotilla" $(IMAGE)
 else
-	DOCKER_BUILDKIT=1 docker build --target $(or $(IMAGE_TARGET),compiled) --tag $(IMAGE) .
+	DOCKER_BUILDKIT=1 docker build --build-arg ROCKSDB_COMPILE --target $(or $(IMAGE_TARGET),compiled) --tag $(IMAGE) .
 endif
 
 tsload: install ## Build the load generator

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Prints the licences of the Rust crates and the npm packages that the flotilla binary contains."""
+"""Prints the licences of the Rust crates, the native libraries and the npm packages that the flotilla binary contains."""
 
 import json
 import re
@@ -52,6 +52,16 @@ def crates() -> Iterator[Package]:
             yield Package(name, version, crate["license"], f"https://crates.io/crates/{name}", Path(crate["manifest_path"]).parent)
 
 
+def native_libraries() -> Iterator[Package]:
+    """What scripts/rocksdb links statically. The licence files of RocksDB and Snappy come with librocksdb-sys."""
+    texts = ROOT / "scripts/licenses"
+    prebuilt = "with the prebuilt RocksDB for x86-64"
+    yield Package("RocksDB", "as in librocksdb-sys", "Apache-2.0 AND BSD-3-Clause", "https://github.com/facebook/rocksdb", texts)
+    yield Package("Snappy", prebuilt, "BSD-3-Clause", "https://github.com/google/snappy", texts)
+    yield Package("zlib", prebuilt, "Zlib", "https://zlib.net", texts / "zlib")
+    yield Package("libstdc++", prebuilt, "GPL-3.0-or-later WITH GCC-exception-3.1", "https://gcc.gnu.org", texts / "libstdc++")
+
+
 def npm_packages() -> Iterator[Package]:
     try:
         # The first line is the UI itself.
@@ -68,7 +78,7 @@ def npm_packages() -> Iterator[Package]:
 def main() -> None:
     lines = ["Flotilla contains the following software. The licence files that these packages publish follow the list.", ""]
     users: dict[str, list[str]] = defaultdict(list)
-    for package in [*crates(), *npm_packages()]:
+    for package in [*crates(), *native_libraries(), *npm_packages()]:
         lines.append(f"{package.name} {package.version} ({package.license}) {package.source}")
         for path in package.files():
             users[path.read_text("utf-8", "replace").strip()].append(f"{package.name}: {path.relative_to(package.directory)}")

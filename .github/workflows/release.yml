@@ -79,6 +79,7 @@ jobs:
       # Without Node.js, make would build a binary that has no web UI.
       - run: scripts/npm-ui --version
       - run: make dist
+      # CI runs on x86-64 with the prebuilt RocksDB, so only this step tests the one that is compiled for arm64.
       - name: Test the optimized binary
         run: make test FLOTILLA_BINARY="$HOME/.cache/flotilla/target/release/flotilla" TEST_FLAGS=--ignore-default-filter
       - uses: actions/upload-artifact@v4

@@ -1,8 +1,9 @@
 """The first commands of a new user: `docker compose up`, `make image` and the download of `make demo`.
 
-Nothing is compiled. In the build image, a script stands in for cargo and delivers the binary under test.
+Nothing is compiled. In the build image, scripts stand in for conda-forge and for cargo, which delivers the binary under test.
 """
 
+import itertools
 import json
 import os
 import re
@@ -19,14 +20,20 @@ from test_containers import NODES, services
 CARGO = """#!/bin/sh
 case $1 in
   metadata) echo '{"manifest_path":"/src/node/Cargo.toml","src_path":"/src/node/src/main.rs"}' ;;
-  build) mkdir -p /target/release && ln -sf /flotilla /target/release/flotilla ;;
+  build)
+    [ "$(uname -m)" != x86_64 ] || [ -f "$(grep ROCKSDB_LIB_DIR .cargo/local.toml | cut -d "'" -f 2)/librocksdb.a" ] || exit 1
+    mkdir -p /target/release && ln -sf /flotilla /target/release/flotilla ;;
   *) exit 1 ;;
 esac
 """
+ROCKSDB_SOURCES = {
+    "micromamba": '#!/bin/sh\nmkdir -p "$5/lib/gcc/a/b" && touch "$5/lib/librocksdb.a" "$5/lib/gcc/a/b/libstdc++.a"\n',
+    "cc": '#!/bin/sh\narchive=${0%/*}/${1#*=}\ntouch "$archive" && echo "$archive"\n',
+}
 TOOLCHAIN = f"""
 FROM {BASE_IMAGE}
 COPY flotilla /
-COPY cargo npm node /usr/local/bin/
+COPY cargo cc micromamba npm node /usr/local/bin/
 RUN ln -s /bin/true /usr/local/bin/apt-get && ln -s /bin/true /usr/local/bin/python3
 """
 
@@ -55,7 +62,7 @@ class FirstBuild(unittest.TestCase):
         cls.engine = cls.enterClassContext(Engine())
         cls.clone = check_out_for_windows(cls.engine.folder / "clone")
         programs = {"cargo": CARGO, "npm": "#!/bin/sh\nmkdir -p node_modules\n", "node": "#!/bin/sh\necho 18\n"}
-        context = write_programs(cls.engine.folder / "toolchain", programs)
+        context = write_programs(cls.engine.folder / "toolchain", programs | ROCKSDB_SOURCES)
         shutil.copy(BINARY, context / "flotilla")
         (context / "Dockerfile").write_text(TOOLCHAIN)
         cls.engine.docker("build", "--tag", BUILD_IMAGE, context)
@@ -87,11 +94,32 @@ class FirstBuild(unittest.TestCase):
         newer = re.sub(r"\d+$", lambda minor: str(int(minor[0]) + 1), own)
         for library, is_on_host in [("glibc 2.9", True), (own, True), (newer, False), ("", False)]:
             with self.subTest(library):
-                self.assertEqual("ROCKSDB_COMPILE=1" in self.make(library, "--dry-run", "image"), is_on_host)
+                self.assertEqual("--no-fallback" in self.make(library, "--dry-run", "image"), is_on_host)
         for target, user in [("", "10001:10001"), ("prometheus", "65534:65534")]:
             self.make("glibc 2.39", "image", "IMAGE=made", f"IMAGE_TARGET={target}")
             self.assertEqual(json.loads(self.engine.docker("inspect", "made").stdout)[0]["Config"]["User"], user)
             self.assertIn("flotilla", self.engine.docker("run", "--rm", "--entrypoint=flotilla", "made", "version").stdout)
+
+
+class RocksDb(unittest.TestCase):
+    def test_a_shipped_build_compiles_it_only_on_request_or_on_another_platform(self):
+        for case in itertools.product([False, True], repeat=5):
+            is_cached, is_online, is_arm, is_requested, is_shipped = case
+            with self.subTest(case), tempfile.TemporaryDirectory() as target:
+                host = write_programs(Path(target, "bin"), ROCKSDB_SOURCES | {"uname": "#!/bin/sh\necho Linux ${MACHINE:-x86_64}\n"})
+                environment = {"PATH": f"{host}:{os.defpath}", "CARGO_TARGET_DIR": target}
+                if is_cached:
+                    run(ROOT / "scripts/rocksdb", env=environment)
+                if not is_online:
+                    (host / "micromamba").write_text("#!/bin/sh\nexit 1\n")
+                environment |= {"MACHINE": "aarch64" if is_arm else "", "ROCKSDB_COMPILE": "1" if is_requested else ""}
+                done = run(ROOT / "scripts/rocksdb", *(["--no-fallback"] if is_shipped else []), env=environment, check=False)
+                is_wanted = not is_arm and not is_requested
+                is_prebuilt = is_wanted and (is_cached or is_online)
+                is_refused = is_shipped and is_wanted and not is_prebuilt
+                self.assertEqual(bool(done.stdout), is_prebuilt)
+                self.assertEqual(done.returncode, int(is_refused))
+                self.assertEqual("compiled from source" in done.stderr, not is_prebuilt and not is_refused)
 
 
 class Demo(unittest.TestCase):

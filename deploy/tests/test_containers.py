@@ -74,6 +74,8 @@ class Containers(unittest.TestCase):
         self.addCleanup(docker, "rm", "--force", "--volumes", container)
         wait_for("the health check", lambda: docker("inspect", "--format={{.State.Health.Status}}", container).stdout.strip() == "healthy")
         docker("exec", container, "grep", "--quiet", "BEGIN CERTIFICATE", "/etc/ssl/certs/ca-certificates.crt")
+        for text in ["rocksdb/LICENSE.Apache", "snappy/COPYING", "zlib: LICENSE", "GCC RUNTIME LIBRARY EXCEPTION"]:
+            docker("exec", container, "grep", "--quiet", text, "/usr/share/doc/flotilla/THIRD_PARTY_LICENSES")
         docker("exec", container, "flotilla", "ctl", "debug", "bundle", "--seconds=1", "--output=/data/bundle.tar.gz")
         self.assertNotIn("CA certificates", docker("logs", container).stderr)
         docker("stop", "--timeout=60", container)
