@@ -1,7 +1,7 @@
 //! Measures how long the cluster takes to replace the replicas of a dead node, and how much that slows writes.
 //!
 //! A repair must leave room for writes: each node limits what it sends, and no write fails or waits for a copy. Both bounds follow from
-//! the transfer rate. The growth of the latency is only reported, because here the copies of all nodes load the same cores and disk.
+//! the transfer rate. The growth of the latency has a bound only if the copies of other nodes do not take a node's core.
 
 use super::disk_probe::DiskProbe;
 use super::idle::{mib, until_led};
@@ -18,11 +18,15 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+/// The 99th percentile of writes may grow by this factor, if each node has a core.
+const GROWTH_MAX: f64 = 1.5;
 /// Snapshots that a node may send at a time, each at the transfer rate.
 const SENDS_MAX: f64 = 2.0;
 /// A node's count may include this much of the time before the measurement, because it counts a block after the wait for it.
 const HEAD_START: Duration = Duration::from_secs(1);
-const RATE_FLAG: &str = "--cluster.transfer-rate";
+const RATE_FLAG: &str = "--cluster.transfer-rate=";
+/// It is low because the nodes share one disk.
+const RATE_DEFAULT: &str = "2MiB";
 /// With fewer writes during the repair, the 99th percentile is just the slowest of them.
 const WRITES_MIN: usize = 200;
 /// Replicas of stored data on each node, so that a repair has several rounds.
@@ -51,8 +55,6 @@ pub struct Plan {
     pub time: Duration,
     /// Bytes that each node stores, roughly.
     pub node_bytes: u64,
-    /// The transfer rate of the nodes, in MiB per second.
-    pub transfer_mib: u64,
 }
 
 /// The snapshots of a repair.
@@ -65,6 +67,8 @@ struct Copies {
     replica_mib: f64,
     /// The transfer rate.
     mib_per_second: f64,
+    /// Whether the machine has a core for each node.
+    have_own_cores: bool,
 }
 
 /// The live writes of one phase.
@@ -78,19 +82,21 @@ struct Writes {
 /// Kills the last node of a loaded cluster. Returns the report, and whether the repair kept its bounds.
 ///
 /// # Errors
-/// If the flags set the transfer rate, or the cluster has fewer than four nodes, does not come up, refuses the data, or does not finish
+/// If the transfer rate is unreadable, or the cluster has fewer than four nodes, does not come up, refuses the data, or does not finish
 /// the repair.
 pub async fn repair(plan: &Plan) -> Result<(String, bool), RunError> {
     let nodes = plan.setup.nodes;
     if nodes < 4 {
         return Err(RunError::NotStarted("a repair needs a node to spare: use --nodes 4 or more".to_owned()));
     }
-    if plan.setup.flags.iter().any(|flag| flag.starts_with(RATE_FLAG)) {
-        return Err(RunError::NotStarted(format!("the bounds depend on {RATE_FLAG}: set it with --transfer-mib")));
-    }
     let mut flags = plan.setup.flags.clone();
     flags.push(format!("--cluster.replace-after={}s", REPLACE_AFTER.as_secs()));
-    flags.push(format!("{RATE_FLAG}={}MiB", plan.transfer_mib));
+    let given_rate = plan.setup.flags.iter().find_map(|flag| flag.strip_prefix(RATE_FLAG));
+    if given_rate.is_none() {
+        flags.push(format!("{RATE_FLAG}{RATE_DEFAULT}"));
+    }
+    let mib_per_second = parse_mib(given_rate.unwrap_or(RATE_DEFAULT))
+        .ok_or_else(|| RunError::NotStarted(format!("give the rate in KiB, MiB or GiB, as in {RATE_FLAG}{RATE_DEFAULT}")))?;
     let cluster = run::local(Setup { flags, ..plan.setup.clone() }).await?;
     let client = Client::new(&cluster.addresses()[..nodes - 1])?;
     let mut workspaces = Vec::new();
@@ -135,7 +141,8 @@ pub async fn repair(plan: &Plan) -> Result<(String, bool), RunError> {
         seconds,
         busiest_mib: mib(sent.iter().copied().max().unwrap_or(0)),
         replica_mib: mib(plan.node_bytes / REPLICAS_PER_NODE as u64),
-        mib_per_second: plan.transfer_mib as f64,
+        mib_per_second,
+        have_own_cores: std::thread::available_parallelism().is_ok_and(|cores| cores.get() >= nodes),
     };
     let (last, passed) = verdict(&before, &during, copies, findings.is_clean());
     let mut lines = vec![
@@ -154,6 +161,11 @@ impl Writes {
     }
 }
 
+fn parse_mib(size: &str) -> Option<f64> {
+    let units = [("KiB", 1.0 / 1024.0), ("MiB", 1.0), ("GiB", 1024.0)];
+    units.into_iter().find_map(|(unit, mib)| Some(size.strip_suffix(unit)?.parse::<f64>().ok()? * mib))
+}
+
 /// `sent` and `waited` are fractions of their bounds.
 fn verdict(before: &Writes, during: &Writes, copies: Copies, is_clean: bool) -> (String, bool) {
     let seconds = copies.seconds;
@@ -167,7 +179,8 @@ fn verdict(before: &Writes, during: &Writes, copies: Copies, is_clean: bool) -> 
     let failed = before.failed + during.failed;
     let measured = during.took.len();
     let is_measured = measured >= WRITES_MIN && copies.busiest_mib > 0.0;
-    let passed = is_clean && is_measured && failed == 0 && sent <= 1.0 && waited <= 1.0;
+    let is_slowed = copies.have_own_cores && growth > GROWTH_MAX;
+    let passed = is_clean && is_measured && !is_slowed && failed == 0 && sent <= 1.0 && waited <= 1.0;
     let word = if passed { "OK" } else { "FAILED" };
     (
         format!("{word} repair_s={seconds:.1} writes={growth:.2} failed={failed} measured={measured} sent={sent:.2} waited={waited:.2}"),
@@ -239,7 +252,7 @@ mod tests {
     use super::*;
 
     /// A copy takes two seconds, and a node may send 32 MiB.
-    const COPIES: Copies = Copies { seconds: 7.0, busiest_mib: 16.0, replica_mib: 4.0, mib_per_second: 2.0 };
+    const COPIES: Copies = Copies { seconds: 7.0, busiest_mib: 16.0, replica_mib: 4.0, mib_per_second: 2.0, have_own_cores: false };
 
     fn writes(us: u64, count: usize, failed: usize) -> Writes {
         Writes { took: vec![us; count], failed }
@@ -254,6 +267,17 @@ mod tests {
         let mut blocked = writes(10_000, 680, 0);
         blocked.took.extend((1..=20_u64).map(|step| step * 100_000));
         assert!([blocked, writes(10_000, 200, 1), writes(10_000, 199, 0)].into_iter().all(|during| !judged(during).1));
+    }
+
+    #[test]
+    fn slowed_writes_fail_if_each_node_has_a_core() {
+        let passes = |us| verdict(&writes(1000, 200, 0), &writes(us, 200, 0), Copies { have_own_cores: true, ..COPIES }, true).1;
+        assert!(passes(1500) && !passes(1510));
+    }
+
+    #[test]
+    fn a_rate_needs_a_binary_unit() {
+        assert_eq!(["512KiB", RATE_DEFAULT, "1GiB", "2"].map(parse_mib), [Some(0.5), Some(2.0), Some(1024.0), None]);
     }
 
     #[test]

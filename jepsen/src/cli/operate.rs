@@ -105,9 +105,6 @@ pub struct RepairArgs {
     /// MiB that each node stores.
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u64).range(1..=32_768))]
     pub mib: u64,
-    /// The transfer rate of the nodes, in MiB per second. The default is low because they share one disk.
-    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=1024))]
-    pub transfer_mib: u64,
 }
 
 /// Flags of `jepsen cost`.
@@ -163,7 +160,7 @@ pub(super) async fn neighbours(args: NeighboursArgs, is_inside: bool) -> Result<
 /// The replacement of a dead node's replicas.
 pub(super) async fn repair(args: RepairArgs, is_inside: bool) -> Result<u8, RunError> {
     let (setup, is_scratch) = setup(args.cluster, "repair", is_inside).await?;
-    let plan = repair::Plan { setup, time: args.time, node_bytes: args.mib << 20, transfer_mib: args.transfer_mib };
+    let plan = repair::Plan { setup, time: args.time, node_bytes: args.mib << 20 };
     conclude(repair::repair(&plan), &plan.setup, is_scratch).await
 }
 
