@@ -85,6 +85,14 @@ async fn an_interrupted_bundle_leaves_no_file() {
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_dash_is_not_taken_for_the_name_of_a_bundle() {
+    let (url, _requests) = failing_node(Some(StatusCode::NOT_IMPLEMENTED)).await;
+    let dir = tempfile::tempdir().unwrap();
+    let error = run(ctl_command(&url, &["debug", "bundle", "--output", "-"]).current_dir(dir.path())).unwrap_err();
+    assert!(error.contains("standard output"), "{error}");
+}
+
 #[test]
 fn a_slow_query_logs_its_stages_and_its_text_unless_the_node_encrypts() {
     for is_encrypted in [false, true] {

@@ -40,6 +40,9 @@ pub enum DebugCommand {
 /// Why there is no complete bundle.
 #[derive(Debug, thiserror::Error)]
 pub enum BundleError {
+    /// Many programs take the name `-` for their standard output.
+    #[error("a bundle cannot go to standard output; give --output the name of a file")]
+    StandardOutput,
     /// No archive was written.
     #[error("cannot write {}: {source}", path.display())]
     Write {
@@ -64,6 +67,9 @@ fn list(missing: &BTreeMap<String, String>) -> String {
 
 pub(super) async fn run(args: &CtlArgs, command: &DebugCommand) -> Result<String, CtlError> {
     let DebugCommand::Bundle { output, seconds } = command;
+    if output.as_ref().is_some_and(|path| path.as_os_str() == "-") {
+        return Err(BundleError::StandardOutput.into());
+    }
     let caller = Caller::of(&args.url, &args.trust.trust(), args.credentials(), TIMEOUT + Duration::from_secs(*seconds))?;
     let nodes: Vec<Node> = answer::decode(&caller.ask_confirmed(Method::GET, "cluster/nodes", &[]).await?)?;
     let time_s = SystemClock::default().now_ms().unsigned_abs() / 1000;
