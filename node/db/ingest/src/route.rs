@@ -145,7 +145,7 @@ async fn send(
         if open.is_empty() || Instant::now() + pause >= deadline || open.iter().any(|part| node.cluster().is_out_of_room(part.shard)) {
             break;
         }
-        tokio::time::sleep(pause).await;
+        span::timed("retry_wait", tokio::time::sleep(pause)).await;
         if note_deleted_shards(&node.cluster().meta().get(), &mut open) {
             break;
         }
