@@ -40,6 +40,8 @@ const GROW_MIN: usize = 4096;
 const MISSES_PER_ENTRY: u64 = 512;
 /// As [`ROUNDS`], for a full list. Its misses count as lookups.
 const ROUNDS_WHEN_FULL: u64 = 8;
+/// A full list is also swept after this many seconds, because few live series would take long to make those lookups.
+const SWEEP_AGE_S: u32 = 300;
 /// Entries that are forgotten together: those of one target stand together, and end with it.
 const RUN: usize = 64;
 /// How often series are found, on average, until those that were not found meanwhile count as ended: a quarter of an hour at a sample
@@ -110,6 +112,8 @@ struct List {
     in_use: Vec<AtomicBool>,
     /// Series found since then.
     found: AtomicU64,
+    /// Seconds since then.
+    age_s: AtomicU32,
 }
 
 impl KnownSeries {
@@ -153,6 +157,10 @@ impl KnownSeries {
         base::metrics::set_memory_share("known_series", self.budget_bytes() as u64);
         // The tolerance keeps a slowly growing head from taking the lock each time. The heads have twice the loan free.
         self.list.read().entries.len() > self.entries_max() + bytes / 2 / BYTES_PER_SERIES
+    }
+
+    fn count_second(&self) {
+        self.list.read().age_s.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Frees what is beyond the budget. It blocks lookups for a pass over the table.
@@ -201,8 +209,10 @@ impl List {
     }
 
     fn is_sweep_due(&self, entries_max: usize) -> bool {
-        let rounds = if self.entries.len() < entries_max { ROUNDS } else { ROUNDS_WHEN_FULL };
+        let is_full = self.entries.len() >= entries_max;
+        let rounds = if is_full { ROUNDS_WHEN_FULL } else { ROUNDS };
         self.found.load(Ordering::Relaxed) > rounds.saturating_mul(self.entries.len() as u64)
+            || (is_full && self.age_s.load(Ordering::Relaxed) >= SWEEP_AGE_S)
     }
 
     fn learn(&mut self, mut entry: Entry, twins: &Twins, entries_max: usize) {
@@ -245,6 +255,7 @@ impl List {
             return;
         }
         *self.found.get_mut() = 0;
+        *self.age_s.get_mut() = 0;
         if self.overflow.get().is_some_and(OverflowFilter::is_full) {
             self.overflow.take();
         }

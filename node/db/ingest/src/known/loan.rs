@@ -1,4 +1,4 @@
-//! Lends unused memory of the pool `heads` to the series cache.
+//! Lends unused memory of the pool `heads` to the series cache, and tells it the passing of time.
 
 use crate::IngestHandle;
 use base::{task, ticks};
@@ -10,6 +10,7 @@ pub async fn follow_heads(node: Arc<IngestHandle>) {
     let mut rounds = ticks::interval(Duration::from_secs(1));
     loop {
         rounds.tick().await;
+        node.known().count_second();
         let free_bytes = node.storage().head_room().left_bytes().min(node.cluster().shares().heads);
         if node.known().set_loan(usize::try_from(free_bytes / 2).unwrap_or(0)) {
             let known = Arc::clone(node.known());

@@ -120,6 +120,22 @@ fn a_full_cache_keeps_the_series_in_use_and_replaces_those_that_ended() {
 }
 
 #[test]
+fn a_cache_full_of_ended_series_admits_a_few_live_ones_within_two_sweeps() {
+    let key = Key::new(HASH_KEY, &limits(), 0);
+    let of = |name: &str, count: usize| body((0..count).map(|i| series(&format!("{name}{i}"), 1)).collect());
+    for interval_s in [5, 15, 60, 150] {
+        let known = KnownSeries::new(4 * RUN * BYTES_PER_SERIES);
+        pass(&known, &key, &of("ended", 4 * RUN));
+        let live = of("live", 2);
+        for _ in 0..2 * SWEEP_AGE_S / interval_s {
+            (0..interval_s).for_each(|_| known.count_second());
+            pass(&known, &key, &live);
+        }
+        assert_eq!(pass(&known, &key, &live), [Some(0), Some(1)], "every {interval_s} s");
+    }
+}
+
+#[test]
 fn c16_borrowed_memory_is_used_and_given_back() {
     let known = KnownSeries::new(10 * BYTES_PER_SERIES);
     let key = Key::new(HASH_KEY, &limits(), 0);
