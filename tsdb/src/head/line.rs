@@ -315,13 +315,6 @@ impl Line {
         }
     }
 
-    /// Exchanges the open chunk of floats with that of a copy of this line.
-    pub(super) fn swap_open_floats(&mut self, copy: &mut Self) {
-        if self.open_floats().is_some() {
-            std::mem::swap(&mut self.open, &mut copy.open);
-        }
-    }
-
     /// Ends the open chunk.
     pub(crate) fn seal_open(&mut self) {
         let newest = self.newest_sample();

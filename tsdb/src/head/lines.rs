@@ -138,19 +138,11 @@ impl Lines {
         let mut freeze = self.freeze.take().expect("a checkpoint reads lines only between freeze and thaw");
         let slots = freeze.next..freeze.next.saturating_add(count).min(freeze.marks.len() as u32);
         freeze.next = slots.end;
-        let frozen = |slot: u32| freeze.copies.remove(&slot).unwrap_or_else(|| self.copy_and_relocate(slot, freeze.marks[slot as usize]));
+        let frozen =
+            |slot: u32| freeze.copies.remove(&slot).unwrap_or_else(|| FrozenLine::copy(self.get(slot), freeze.marks[slot as usize]));
         let lines = slots.clone().zip(slots.map(frozen)).collect();
         self.freeze = Some(freeze);
         lines
-    }
-
-    /// Chunks that grow leave sparse pages behind in the allocator. The head keeps the new copy of a chunk, so that those pages empty.
-    fn copy_and_relocate(&mut self, slot: u32, mark: u8) -> FrozenLine {
-        let mut frozen = FrozenLine::copy(self.get(slot), mark);
-        if let Some(line) = self.pages.get_mut(slot as usize / PAGE).and_then(|page| page.get_mut(slot as usize % PAGE)) {
-            line.swap_open_floats(&mut frozen.line);
-        }
-        frozen
     }
 
     pub(super) fn thaw(&mut self) {
