@@ -2,7 +2,7 @@
 
 use crate::join::{join, propose_as_joiner};
 use crate::support::keys::{create, eventually_counts, start, write};
-use crate::support::{Joined, caller, ctl, eventually, eventually_async, free_ports, get, id_of, key_flag, now_ms, wait_placed};
+use crate::support::{Joined, caller, ctl, eventually, eventually_async, free_ports, get, id_of, key_flag, now_ms, wait_level};
 use cluster::identity::{Identity, Membership};
 use meta::MetaResponse;
 use serde_json::Value;
@@ -40,11 +40,25 @@ fn c11_an_empty_node_without_the_clusters_key_is_refused_before_it_receives_anyt
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn c11_a_member_without_the_key_is_reported_and_it_and_its_workspace_can_be_repaired() {
+    repair_member_without_key(0).await;
+}
+
+/// After 64 entries, the meta group writes an encrypted checkpoint. A member without the key cannot open it, and never becomes a voter.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn c11_a_member_that_cannot_open_the_metadata_is_reported_and_can_be_repaired() {
+    repair_member_without_key(64).await;
+}
+
+async fn repair_member_without_key(earlier_entries: usize) {
     let dir = tempfile::tempdir().unwrap();
     let flags = [key_flag(&dir), "--self-metrics.interval=0".to_owned()];
     let (up, client) = start(1, &dir, &flags);
+    wait_level(&client);
     let url = client.url();
     let address = format!("127.0.0.1:{}", up.port + 1);
+    for _ in 0..earlier_entries {
+        assert!(propose_as_joiner(&address, &meta::testing::created("default", 1, None)).await.is_some());
+    }
     let with_key = [flags[0].as_str(), &flags[1]];
     let _two = Joined::start_with(free_ports(2), "two", &dir, up.port + 1, &with_key);
 
@@ -59,7 +73,8 @@ async fn c11_a_member_without_the_key_is_reported_and_it_and_its_workspace_can_b
     let port = free_ports(2);
     let keyless = Joined::start_with(port, "three", &dir, up.port + 1, &with_key[1..]);
     let command = meta::testing::created("plain", 1, None);
-    wait_placed(url, &[1, id_of(url, "two"), store_id]);
+    id_of(url, "two");
+    assert_eq!(id_of(url, "three"), store_id);
     assert!(matches!(propose_as_joiner(&address, &command).await, Some(MetaResponse::Workspace { .. })));
     let t = now_ms() / 1000 * 1000;
     write(&client, "plain", 1, t).await;
