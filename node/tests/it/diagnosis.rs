@@ -85,12 +85,12 @@ async fn an_interrupted_bundle_leaves_no_file() {
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_dash_is_not_taken_for_the_name_of_a_bundle() {
-    let (url, _requests) = failing_node(Some(StatusCode::NOT_IMPLEMENTED)).await;
-    let dir = tempfile::tempdir().unwrap();
-    let error = run(ctl_command(&url, &["debug", "bundle", "--output", "-"]).current_dir(dir.path())).unwrap_err();
-    assert!(error.contains("standard output"), "{error}");
+#[test]
+fn a_dash_as_the_name_of_a_bundle_is_a_usage_error() {
+    let url = format!("http://127.0.0.1:{}", free_ports(1));
+    let output = ctl_command(&url, &["debug", "bundle", "--output", "-"]).output().unwrap();
+    assert_eq!(output.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("standard output"), "{output:?}");
 }
 
 #[test]

@@ -7,6 +7,7 @@ use api_types::cluster::Node;
 use axum::http::{Method, Response, StatusCode};
 use bytes::Bytes;
 use clap::Subcommand;
+use clap::builder::{PathBufValueParser, TypedValueParser};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::StreamExt;
@@ -29,7 +30,7 @@ pub enum DebugCommand {
     /// Write the status, versions, settings without secrets, metrics and profiles of all nodes to one archive. Fails if any is missing.
     Bundle {
         /// The archive, which must not exist. Default: flotilla-debug-TIME.tar.gz.
-        #[arg(long, value_name = "FILE")]
+        #[arg(long, value_name = "FILE", value_parser = PathBufValueParser::new().try_map(refuse_dash))]
         output: Option<PathBuf>,
         /// Length of the CPU profiles. 0 leaves out all profiles.
         #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u64).range(..=PROFILE_SECONDS_MAX))]
@@ -37,12 +38,14 @@ pub enum DebugCommand {
     },
 }
 
+/// Many programs take the name `-` for their standard output.
+fn refuse_dash(path: PathBuf) -> Result<PathBuf, &'static str> {
+    if path.as_os_str() == "-" { Err("a bundle cannot go to standard output; give the name of a file") } else { Ok(path) }
+}
+
 /// Why there is no complete bundle.
 #[derive(Debug, thiserror::Error)]
 pub enum BundleError {
-    /// Many programs take the name `-` for their standard output.
-    #[error("a bundle cannot go to standard output; give --output the name of a file")]
-    StandardOutput,
     /// No archive was written.
     #[error("cannot write {}: {source}", path.display())]
     Write {
@@ -67,9 +70,6 @@ fn list(missing: &BTreeMap<String, String>) -> String {
 
 pub(super) async fn run(args: &CtlArgs, command: &DebugCommand) -> Result<String, CtlError> {
     let DebugCommand::Bundle { output, seconds } = command;
-    if output.as_ref().is_some_and(|path| path.as_os_str() == "-") {
-        return Err(BundleError::StandardOutput.into());
-    }
     let caller = Caller::of(&args.url, &args.trust.trust(), args.credentials(), TIMEOUT + Duration::from_secs(*seconds))?;
     let nodes: Vec<Node> = answer::decode(&caller.ask_confirmed(Method::GET, "cluster/nodes", &[]).await?)?;
     let time_s = SystemClock::default().now_ms().unsigned_abs() / 1000;
