@@ -71,9 +71,8 @@ def await_idle(server: Server) -> None:
         return {(folder, name) for folder, _, names in os.walk(server.directory) for name in names}
 
     def is_idle() -> bool:
-        cpu_before, files_before = server.cpu_seconds(), files()
-        time.sleep(IDLE_S)
-        return server.cpu_seconds() - cpu_before < IDLE_S * IDLE_CPU_SHARE and files() == files_before
+        files_before = files()
+        return server.is_quiet(IDLE_S, IDLE_CPU_SHARE) and files() == files_before
 
     if not wait_for(is_idle, IDLE_TIMEOUT_S):
         raise BenchmarkError(f"the server is still busy after {IDLE_TIMEOUT_S} s")

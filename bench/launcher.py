@@ -216,6 +216,12 @@ class Server:
             pending += children[found[-1]]
         return found
 
+    def is_quiet(self, seconds: float, cpu_share: float) -> bool:
+        """Watches the server for that long, and returns whether it used less than that share of a core."""
+        cpu_before = self.cpu_seconds()
+        time.sleep(seconds)
+        return self.cpu_seconds() - cpu_before < seconds * cpu_share
+
     def cpu_seconds(self) -> float:
         """Returns the user and system time so far."""
         return sum(int(ticks) for pid in self.pids() for ticks in stat_fields(pid)[11:13]) / os.sysconf("SC_CLK_TCK")

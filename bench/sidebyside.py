@@ -69,13 +69,6 @@ class Workload:
         return self.tsload("verify", **self.data, url=url, every=self.args.verify_every)[0] if self.args.verify_every else None
 
 
-def is_quiet(server: Server) -> bool:
-    """Watches the server for a second. A checkpoint or a merge that is still running belongs to the cost of writes, not of queries."""
-    cpu_before = server.cpu_seconds()
-    time.sleep(1)
-    return server.cpu_seconds() - cpu_before < QUIET_CPU_SHARE
-
-
 def measure(name: str, server: Server, workload: Workload) -> Json:
     """Returns the server's entry in rows.json."""
     api = server.spec["api"]
@@ -91,7 +84,8 @@ def measure(name: str, server: Server, workload: Workload) -> Json:
     row["rss_after_write_MiB"] = server.memory_mib("VmRSS")
     row["rss_peak_MiB"] = server.memory_mib("VmHWM")
     time.sleep(workload.args.settle)
-    if not wait_for(lambda: is_quiet(server), QUIET_TIMEOUT_S):
+    # A checkpoint or a merge that is still running belongs to the cost of writes, not of queries.
+    if not wait_for(lambda: server.is_quiet(1, QUIET_CPU_SHARE), QUIET_TIMEOUT_S):
         raise BenchmarkError(f"the server is still busy {QUIET_TIMEOUT_S} s after the writes")
     row["settled_cpu_s_per_M"] = (server.cpu_seconds() - cpu_before) / samples * 1e6
 
