@@ -135,6 +135,18 @@ fn a_damaged_block_or_log_or_a_refused_series_holds_up_no_other_and_the_status_k
     assert!(node.log().contains("wal/00000000: the record at byte 0 is malformed"), "{}", node.log());
     node.stop();
     fs::remove_dir_all(tsdb.join("wal")).unwrap();
-    let node = start("7", false);
+    let mut node = start("7", false);
     assert!(!node.log().contains("importing the"));
+    node.stop();
+
+    // The only blocks are those of a snapshot, and the volume of the log is not mounted.
+    let snapshot = tsdb.join("snapshots/first");
+    fs::create_dir_all(&snapshot).unwrap();
+    for block in
+        fs::read_dir(&tsdb).unwrap().map(Result::unwrap).filter(|entry| entry.file_name().to_str().is_some_and(exchange::block::is_ulid))
+    {
+        fs::rename(block.path(), snapshot.join(block.file_name())).unwrap();
+    }
+    std::os::unix::fs::symlink("unmounted", tsdb.join("wal")).unwrap();
+    start("7", true).stop();
 }

@@ -2,7 +2,7 @@
 
 use super::value;
 use crate::support::scrape::{json_of, write};
-use crate::support::{Caller, MINUTE_MS, Node, Server, eventually, free_ports, get, now_ms, peers, series};
+use crate::support::{Caller, MINUTE_MS, Node, Server, eventually, free_ports, get, now_ms, peers, request, series};
 use model::sample::stale_nan;
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -52,7 +52,7 @@ async fn rules_see_the_write_ahead_log_and_continue_the_alerts_of_prometheus() {
     write(&dir, "live.rules", RULES);
     let mut command = Command::new(peers::program("prometheus"));
     command.args([&format!("--web.listen-address=127.0.0.1:{}", port + 2), "--web.enable-remote-write-receiver", "--log.level=error"]);
-    command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"]);
+    command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=data", "--web.enable-admin-api"]);
     let mut prometheus = Server::spawn(command.current_dir(dir.path()).env_clear());
     eventually("Prometheus is ready", || get(port + 2, "/-/ready").filter(|(status, _)| *status == 200));
 
@@ -69,6 +69,8 @@ async fn rules_see_the_write_ahead_log_and_continue_the_alerts_of_prometheus() {
     let has_fired = || value(port + 2, "count_over_time(ALERTS%7Balertname=%22Short%22,alertstate=%22firing%22%7D[1m])%3E1").is_string();
     eventually("the alert fires in Prometheus", || has_fired().then_some(()));
     let short = alerts(port + 2).remove("short").unwrap();
+    // The only block of the directory is then that of the snapshot.
+    assert_eq!(request(port + 2, "POST", "/api/v1/admin/tsdb/snapshot", "").unwrap().0, 200);
     prometheus.end();
 
     write(&dir, "seeded.rules", SEEDED_RULES);

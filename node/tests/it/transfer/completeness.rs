@@ -230,6 +230,9 @@ fn logs_and_deeper_blocks_are_named(tool: &Tool, block: MakeBlock) {
         assert_eq!(tool.import(&[&format!("with-{log}"), "--skip-damaged"]).expect(3, &[]).summary()["damagedParts"], 1);
         tool.import(&[&format!("with-{log}"), "--end", &end]).expect(code_up_to_end, &[]);
     }
+    block(tool, "snapshotted/snapshots/first", &lines("w", t, 0..3));
+    write("snapshotted/wal");
+    tool.import(&["snapshotted"]).expect(1, &["snapshotted/wal/000000: the record at byte 0 is malformed"]);
     ["young/a/wal", "young/b/wal"].into_iter().for_each(write);
     tool.import(&["young"]).expect(3, &["young/a: samples are below the imported directory", "young/b: samples"]);
     edit_meta(&block(tool, "receiver", &lines("w", t, 0..3)), |meta| meta["thanos"] = json!({"labels": {"site": "a"}}));

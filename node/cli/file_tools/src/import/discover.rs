@@ -92,3 +92,6 @@ pub(super) fn is_marked_for_deletion(block: &Path) -> bool {
     let tenant_mark = block.with_file_name("markers").join(format!("{}-deletion-mark.json", name(block)));
     block.join("deletion-mark.json").exists() || tenant_mark.exists()
 }
+
+#[cfg(test)]
+mod tests;
