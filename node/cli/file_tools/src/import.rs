@@ -6,6 +6,7 @@
 mod blocks;
 mod cold;
 mod conflicts;
+mod data_directory;
 mod discover;
 mod files;
 mod head;
@@ -37,6 +38,7 @@ use tokio::runtime::Runtime;
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::transfer::{self, ConnectionArgs, Progress, Selection, SelectionArgs, TimeRange, TransferError, day_name, io_error};
+pub use data_directory::DataDirectory;
 use labels::LabelArgs;
 use selected::Selected;
 use sender::Sender;
@@ -80,8 +82,8 @@ pub(crate) struct ImportArgs {
     /// Print the summary as JSON.
     #[arg(long)]
     json: bool,
-    /// For the import that `flotilla prometheus` runs: resume at another port, and exit with 3 only for damage or for samples that are
-    /// refused within the retention.
+    /// For the import that `flotilla prometheus` runs: read only what Prometheus opens, resume at another port, and do not exit with 3
+    /// for expired or conflicting samples.
     #[arg(long, hide = true)]
     takeover: bool,
     /// For the same import, which reads the head before the blocks: the part of each directory to read.
@@ -154,6 +156,8 @@ struct Survey<'a> {
 
 impl Survey<'_> {
     fn damaged(&mut self, error: TransferError) -> Result<(), TransferError> {
+        // A resumed import takes its counts from the saved state, which would hide new damage.
+        "damaged".hash(&mut self.fingerprint);
         self.summary.damaged(error, self.skips_damage, self.progress)
     }
 
@@ -305,7 +309,11 @@ fn open_sources(args: &ImportArgs, tmp_dir: &Path, runtime: &Runtime, survey: &m
     let (mut directories, mut files, mut urls) = (Vec::new(), Vec::new(), Vec::new());
     let mut stores = Vec::new();
     for path in &args.sources {
-        if let Some(url) = cold::url_of(path) {
+        if args.takeover {
+            directories.push((path.as_path(), discover::data_directory(path)?));
+            continue;
+        }
+        if let Some(url) = cold::url_of(path).filter(|_| !discover::has_head(path)) {
             stores.push(url);
             continue;
         }

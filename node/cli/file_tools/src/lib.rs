@@ -7,8 +7,8 @@ mod import;
 mod test_rules;
 mod transfer;
 
-pub use exchange::block::{Meta as BlockMeta, is_ulid};
-pub use prometheus_wal::Head;
+pub use exchange::block::Meta as BlockMeta;
+pub use import::DataDirectory;
 pub use transfer::{TrustArgs, credentials};
 
 use clap::{Args, Subcommand};

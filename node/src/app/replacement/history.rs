@@ -24,7 +24,7 @@ use std::time::Duration;
 
 /// The stages before the last one reach back at least this many days from the end of the blocks.
 const STAGE_DAYS: [i64; 2] = [1, 7];
-/// The exit status of an import that has skipped damaged or refused samples.
+/// The exit status of an import that has skipped damaged, refused or unreadable samples.
 const EXIT_INCOMPLETE: i32 = 3;
 const IMPORTING: &str = "the samples of Prometheus are being imported, so queries may lack history, and the rules that need it are skipped";
 const PAUSE: Duration = Duration::from_millis(250);
@@ -39,7 +39,7 @@ enum TakeoverError {
     Refused { reason: String },
     #[error("the import has ended with {status}")]
     Import { status: ExitStatus },
-    #[error("samples were damaged or refused; delete {} to import again, or move the files of Prometheus away to accept the loss", record.display())]
+    #[error("samples were damaged or refused, or could not be read; delete {} to import again, or move the files of Prometheus away to accept the loss", record.display())]
     Incomplete { record: PathBuf },
 }
 

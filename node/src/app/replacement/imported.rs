@@ -1,5 +1,6 @@
 //! Remembers which parts of the data directory of Prometheus have been imported.
 
+use file_tools::DataDirectory;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -21,7 +22,7 @@ pub(super) enum DirectoryPart {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ImportOutcome {
     Complete,
-    /// Samples within the retention were damaged or refused.
+    /// Samples within the retention were damaged, refused or left behind.
     Incomplete,
 }
 
@@ -65,20 +66,17 @@ pub(super) struct Imported {
 
 impl Imported {
     pub(super) fn read(tsdb_path: &Path, data: &Path) -> io::Result<Self> {
-        let entries = match fs::read_dir(tsdb_path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            entries => entries?.collect::<io::Result<_>>()?,
+        let listed = match DataDirectory::list(tsdb_path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => DataDirectory::default(),
+            listed => listed?,
         };
-        let names = entries.iter().filter_map(|entry| entry.file_name().into_string().ok());
-        let blocks = names.filter(|name| file_tools::is_ulid(name)).collect();
-        let head = file_tools::Head::list(tsdb_path);
-        let head = (!head.is_empty()).then(|| format!("head-{:08x}", head.fingerprint()));
+        let head = listed.head_fingerprint.map(|fingerprint| format!("head-{fingerprint:08x}"));
 
         let path = data.join(FILE);
         let text = fs::read_to_string(&path).unwrap_or_default();
         let retention_ms = text.lines().next().and_then(|line| line.parse().ok());
         let lines = text.lines().skip(1).map(str::to_owned).collect();
-        let mut imported = Self { path, retention_ms, lines, head, blocks };
+        let mut imported = Self { path, retention_ms, lines, head, blocks: listed.blocks };
         // Unless Prometheus has run since, an upgrade imports nothing, because that would bring back deleted series.
         if imported.lines.remove(SKIPPED_HEAD) && !imported.is_due(DirectoryPart::Blocks) {
             imported.lines.extend(imported.head.clone());

@@ -60,7 +60,7 @@ impl Blocks {
         for (directory, found) in directories {
             let mut metas = Vec::new();
             for path in &found.blocks {
-                match read_meta(path, &mut skipped, survey) {
+                match read_meta(path, found, &mut skipped, survey) {
                     Ok(meta) => metas.extend(meta.map(|meta| (path, meta))),
                     Err(error) => survey.damaged(error)?,
                 }
@@ -284,14 +284,15 @@ fn read_series(
 }
 
 /// Returns `None` for a block that is skipped, and says why.
-fn read_meta(path: &Path, skipped: &mut Vec<Skipped>, survey: &Survey<'_>) -> Result<Option<Meta>, TransferError> {
+fn read_meta(path: &Path, found: &Found, skipped: &mut Vec<Skipped>, survey: &Survey<'_>) -> Result<Option<Meta>, TransferError> {
     let mut skip = |reason: &str, meta: Option<Meta>, cause: Cause| {
         survey.progress.note(format_args!("Skipping {}: {reason}.", path.display()));
         skipped.extend(meta.map(|meta| Skipped { path: path.to_owned(), meta, cause }));
         Ok(None)
     };
     let is_downsampled = |meta: &Meta| meta.thanos.as_ref().is_some_and(|thanos| thanos.downsample.resolution != 0);
-    if discover::is_marked_for_deletion(path) {
+    // Prometheus ignores the marks of Thanos and Mimir.
+    if !found.is_data_directory && discover::is_marked_for_deletion(path) {
         // The deletion of a block starts with its `meta.json`.
         let meta = Meta::read(path).ok();
         let cause = if meta.as_ref().is_some_and(is_downsampled) { Cause::Downsampled } else { Cause::MarkedForDeletion };

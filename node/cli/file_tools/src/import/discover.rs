@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use exchange::block::is_ulid;
 use prometheus_wal::Head;
 
+use super::DataDirectory;
 use crate::transfer::{TransferError, io_error};
 
 /// Levels of directories above the blocks that are searched, as in `data/snapshots/NAME/BLOCK`.
@@ -16,18 +17,43 @@ const DEPTH_MAX: usize = 3;
 pub(super) struct Found {
     /// The blocks to import, which are all in one directory.
     pub(super) blocks: Vec<PathBuf>,
-    /// Blocks in directories below that one.
+    /// Blocks in directories below that one, and renamed blocks in a data directory.
     pub(super) deeper: Vec<PathBuf>,
     /// Directories below that one that cannot be listed.
     pub(super) unreadable: Vec<PathBuf>,
     /// The directories with a write-ahead log or head chunks.
     pub(super) heads: Vec<PathBuf>,
+    /// Parts of a head that are links to nothing.
+    pub(super) broken_links: Vec<PathBuf>,
+    /// Whether `blocks` are those of a [`DataDirectory`].
+    pub(super) is_data_directory: bool,
+}
+
+/// Takes `directory` as a data directory, with or without a log, and looks at nothing else in it.
+pub(super) fn data_directory(directory: &Path) -> Result<Found, TransferError> {
+    let listed = DataDirectory::list(directory).map_err(io_error(directory))?;
+    Ok(Found {
+        blocks: listed.blocks.iter().map(|name| directory.join(name)).collect(),
+        heads: listed.head_fingerprint.map(|_| directory.to_owned()).into_iter().collect(),
+        broken_links: listed.broken_links,
+        is_data_directory: true,
+        ..Found::default()
+    })
+}
+
+/// Whether `directory` has a log or head chunks. That makes it a data directory, whatever else it holds.
+pub(super) fn has_head(directory: &Path) -> bool {
+    !Head::list(directory).is_empty()
+}
+
+fn is_block(directory: &Path) -> bool {
+    directory.join("meta.json").exists() && !has_head(directory)
 }
 
 /// Finds `directory` if it is a block, or else the blocks in it or in exactly one directory below it.
 pub(super) fn find(directory: &Path) -> Result<Found, TransferError> {
     let mut found = Found::default();
-    if directory.join("meta.json").exists() {
+    if is_block(directory) {
         found.blocks.push(directory.to_owned());
     } else {
         found.search(directory, DEPTH_MAX, false)?;
@@ -55,9 +81,9 @@ impl Found {
         }
     }
 
-    fn search(&mut self, directory: &Path, depth: usize, is_below_blocks: bool) -> Result<(), TransferError> {
+    fn search(&mut self, directory: &Path, depth: usize, is_below_source: bool) -> Result<(), TransferError> {
         let entries = fs::read_dir(directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>, _>>());
-        if is_below_blocks && entries.is_err() {
+        if is_below_source && entries.is_err() {
             self.unreadable.push(directory.to_owned());
             return Ok(());
         }
@@ -65,21 +91,29 @@ impl Found {
         // Prometheus gives `.tmp` suffixes to blocks that it is writing or deleting. A broken link to a block is damage.
         children.retain(|child| (child.is_dir() || is_ulid(name(child))) && !name(child).contains(".tmp") && name(child) != "lost+found");
         children.sort();
-        let (blocks, mut others): (Vec<_>, Vec<_>) =
-            children.into_iter().partition(|child| is_ulid(name(child)) || child.join("meta.json").exists());
-        self.heads.extend((!Head::list(directory).is_empty()).then(|| directory.to_owned()));
+        let (mut blocks, mut others): (Vec<_>, Vec<_>) = children.into_iter().partition(|child| is_ulid(name(child)) || is_block(child));
+        let is_data_directory = has_head(directory);
+        if is_data_directory {
+            let own = data_directory(directory)?;
+            self.deeper.extend(blocks.into_iter().filter(|block| !is_ulid(name(block))));
+            self.heads.extend(own.heads);
+            self.broken_links.extend(own.broken_links);
+            blocks = own.blocks;
+        }
         let has_blocks = !blocks.is_empty();
-        if is_below_blocks {
+        let is_source = has_blocks || is_data_directory;
+        if is_below_source {
             self.deeper.extend(blocks);
         } else if has_blocks {
             if let Some(first) = self.blocks.first().and_then(|block| block.parent()) {
                 return Err(TransferError::SeveralDirectories { first: first.to_owned(), second: directory.to_owned() });
             }
             self.blocks = blocks;
+            self.is_data_directory = is_data_directory;
         }
         // The snapshots of a data directory are copies of it.
-        others.retain(|child| depth > 1 && !(has_blocks && name(child) == "snapshots"));
-        others.iter().try_for_each(|child| self.search(child, depth - 1, is_below_blocks || has_blocks))
+        others.retain(|child| depth > 1 && !(is_source && name(child) == "snapshots"));
+        others.iter().try_for_each(|child| self.search(child, depth - 1, is_below_source || is_source))
     }
 }
 

@@ -53,13 +53,18 @@ impl HeadSamples {
         for other in found.heads.iter().filter(|directory| Some(*directory) != own) {
             survey.leave_behind(other.display().to_string(), Cause::Subdirectory, &(i64::MIN..=i64::MAX));
         }
+        for link in &found.broken_links {
+            survey.leave_behind(link.display().to_string(), Cause::Unreadable, &(i64::MIN..=i64::MAX));
+        }
         let Some(directory) = own else { return Ok(None) };
         let head = Head::list(directory);
         // Without a block whose `meta.json` is damaged, more of the log is read.
-        let metas: Vec<Meta> = found.blocks.iter().filter_map(|block| Meta::read(block).ok()).collect();
-        let start_ms = metas.iter().filter(|meta| meta.compaction.ends_head()).map(|meta| meta.max_time).max().unwrap_or(i64::MIN);
+        // Prometheus does not open a link to a block, so one must not hide samples of the log.
+        let opened = found.blocks.iter().filter(|block| !block.is_symlink()).filter_map(|block| Meta::read(block).ok());
+        let start_ms = opened.filter(|meta| meta.compaction.ends_head()).map(|meta| meta.max_time).max().unwrap_or(i64::MIN);
         let oldest_ms = if head.has_out_of_order_log() { i64::MIN } else { start_ms };
-        let labels: Vec<Labels> = metas.iter().map(external_labels).collect();
+        let labels: Vec<Labels> =
+            found.blocks.iter().filter_map(|block| Meta::read(block).ok()).map(|meta| external_labels(&meta)).collect();
         let is_selected = labels.iter().chain([&Labels::empty()]).any(|labels| survey.labels.selects_block(labels));
         if !is_selected || *survey.selection.range().end() < oldest_ms {
             return Ok(None);

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use exchange::block::Meta;
+use exchange::block::{Meta, is_ulid};
 use model::Labels;
 
 use super::Survey;
+use super::discover::has_head;
 use super::summary::Cause;
 use crate::transfer::TimeRange;
 
@@ -48,7 +49,10 @@ pub(super) fn report_blocks(skipped: &[Skipped], imported: &[Meta], survey: &mut
         let has_same_sources = sources(meta).iter().all(|source| known.contains(source));
         if !has_same_sources && survey.selection.may_match_with(&labels) {
             let ranges = subtract(range(meta), same_stream);
-            missing.entry((path.parent().unwrap_or(path), labels, *cause)).or_default().extend(ranges);
+            // Naming a data directory does not import a renamed block in it.
+            let is_renamed = !path.file_name().and_then(|name| name.to_str()).is_some_and(is_ulid);
+            let directory = path.parent().filter(|parent| !(is_renamed && has_head(parent))).unwrap_or(path);
+            missing.entry((directory, labels, *cause)).or_default().extend(ranges);
         }
     }
     for ((directory, labels, cause), ranges) in missing {

@@ -126,9 +126,11 @@ impl Summary {
         self.conflicting == 0 && self.refused_samples() == 0 && self.damaged_parts == 0 && self.left_behind.is_empty()
     }
 
-    /// Whether something was damaged, or was refused for another reason than its age.
+    /// Whether something was damaged or left behind, or was refused for another reason than its age.
     pub(super) fn has_unexpected_loss(&self) -> bool {
-        self.damaged_parts > 0 || self.refused.iter().any(|(reason, samples)| reason != EXPIRED && *samples > 0)
+        self.damaged_parts > 0
+            || !self.left_behind.is_empty()
+            || self.refused.iter().any(|(reason, samples)| reason != EXPIRED && *samples > 0)
     }
 
     pub(super) fn refuse(&mut self, reason: &str, samples: u64, example: impl FnOnce() -> String) {

@@ -58,3 +58,20 @@ fn a_directory_without_a_log_is_searched_for_blocks() {
         assert_eq!(find(root.path()).unwrap().blocks, [block]);
     }
 }
+
+#[test]
+fn a_takeover_sees_no_stray_file_and_every_broken_link() {
+    for strays in stray_pairs() {
+        let root = tempfile::tempdir().unwrap();
+        let data = root.path();
+        strays.into_iter().for_each(|file| write(data, file));
+        let found = data_directory(data).unwrap();
+        assert!(found.blocks.is_empty() && found.heads.is_empty() && found.deeper.is_empty(), "{found:?}");
+
+        [BLOCK, "wal"].into_iter().for_each(|link| std::os::unix::fs::symlink("unmounted", data.join(link)).unwrap());
+        let found = data_directory(data).unwrap();
+        assert_eq!(found.blocks, [data.join(BLOCK)]);
+        assert_eq!(found.broken_links, [data.join("wal")]);
+        assert_eq!(found.own_head().unwrap(), data);
+    }
+}
