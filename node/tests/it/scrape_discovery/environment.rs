@@ -97,6 +97,16 @@ async fn the_file_of_the_operator_gets_the_credentials_of_the_environment_and_a_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn alerts_are_sent_unsigned_if_there_are_no_credentials() {
+    let servers = Servers::start().await;
+    write(&servers.dir, "rules.yml", "groups: [{name: a, interval: 1s, rules: [{alert: A, expr: vector(1)}]}]");
+    let entry = format!("{{sigv4: {{region: r}}, static_configs: [targets: ['{}']]}}", servers.url.trim_start_matches("http://"));
+    let _node = start(&servers, "", &format!("rule_files: [rules.yml]\nalerting: {{alertmanagers: [{entry}]}}"));
+    receives(&servers, "/api/v2/alerts");
+    assert_eq!(servers.count(&["Credential="]), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn profiles_web_identities_and_containers_supply_credentials() {
     let identity = "AWS_DEFAULT_REGION=r AWS_WEB_IDENTITY_TOKEN_FILE=token AWS_ROLE_ARN=a AWS_ROLE_SESSION_NAME=n";
     let container = "AWS_REGION=r AWS_CONTAINER_CREDENTIALS_FULL_URI=STAND_IN/container AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=token";

@@ -149,9 +149,14 @@ fn destinations(node: &ScraperHandle, alerting: &Alerting, urls: &[BTreeSet<Stri
 }
 
 fn client(node: &ScraperHandle, entry: &Entry) -> Post {
-    if let Some(identity) = &entry.sigv4 {
-        return signed::client(node, identity, &entry.http);
+    let unsigned = unsigned_client(node, entry);
+    match &entry.sigv4 {
+        Some(identity) => signed::client(node, identity, &entry.http, unsigned),
+        None => unsigned,
     }
+}
+
+fn unsigned_client(node: &ScraperHandle, entry: &Entry) -> Post {
     let parts = Arc::new((node.fetcher().clone(), node.caller(&Access::Operator), entry.http.clone()));
     Arc::new(move |url, body| {
         let parts = Arc::clone(&parts);
