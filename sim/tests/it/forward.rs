@@ -65,7 +65,8 @@ async fn start<'c>(cluster: &'c Cluster, hosts: &[&str]) -> ([Node<'c>; 3], Arc<
             let status = receiver.lock().receive(&body);
             Box::pin(async move {
                 tokio::time::sleep(Duration::from_millis(150)).await;
-                Response::builder().status(status).body(Bytes::new()).unwrap()
+                let message = if status == 400 { "out of order sample" } else { "" };
+                Response::builder().status(status).body(Bytes::from(message)).unwrap()
             })
         }));
     });

@@ -1,7 +1,7 @@
 //! Counts the samples of a batch that were refused, and tells repeats from losses.
 //!
 //! A strict receiver refuses a sample that it has stored before, unless it is the newest of its series. So if a batch may have been sent
-//! before, the refused samples of a series count as a repeat if the receiver accepts the last one.
+//! before, samples that are refused as out of order count as a repeat if the receiver accepts the last one of their series.
 
 use super::{Circumstances, Delivery, with_example};
 use crate::batch::{Batch, newest_of};
@@ -45,7 +45,7 @@ impl Refusals {
         let note = if circumstances.may_repeat { " (the request was repeated, so its samples may be stored)" } else { "" };
         let mut totals = Totals::default();
         for Refusal { samples, batch, message } in self.requests {
-            let [lost, repeated] = if samples < batch.samples && batch.series.iter().any(is_lacking) {
+            let [lost, repeated] = if !blames_only_order(&message) || (samples < batch.samples && batch.series.iter().any(is_lacking)) {
                 [batch, Batch::default()]
             } else {
                 batch.partition(is_lacking)
@@ -83,6 +83,12 @@ impl Refusals {
         let refused = check.refusals.into_iter().flat_map(|refusals| refusals.requests).flat_map(|request| request.batch.series);
         refused.map(|series| series.sid).chain(check.delivered.hold.series.into_keys()).collect()
     }
+}
+
+/// Any other reason, such as the age of a sample, may have applied to the first attempt too.
+fn blames_only_order(message: &str) -> bool {
+    let text = message.to_ascii_lowercase().replace('-', " ");
+    text.contains("out of order") && !text.contains("too old") && !text.contains("out of bounds")
 }
 
 fn last_ms(series: &Unsent) -> Timestamp {

@@ -97,8 +97,12 @@ impl World {
         let receivers = Arc::<Mutex<BTreeMap<String, Receiver>>>::default();
         let shared = Arc::clone(&receivers);
         let answer = move |number, request: &Request| {
-            let code = shared.lock().get_mut(&request.destination).unwrap().receive(number, request);
-            Response::builder().status(code).body("not this one".into()).unwrap()
+            let mut receivers = shared.lock();
+            let receiver = receivers.get_mut(&request.destination).unwrap();
+            let code = receiver.receive(number, request);
+            let is_about_order = code == 400 && !request.samples().iter().any(|sample| receiver.objects(sample));
+            let message = if is_about_order { "out of order sample" } else { "not this one" };
+            Response::builder().status(code).body(message.into()).unwrap()
         };
         Self { sender: Sender::start(&[], answer).await, receivers }
     }
@@ -160,7 +164,7 @@ async fn c18_generated_receivers_get_every_sample_that_they_would_accept() {
             let missing = (all.len() - expected.len()) as u64;
             let repeats: u64 = status.repeats.iter().filter_map(|range| range.samples).sum();
             assert_eq!(status.sent + status.refused, all.len() as u64, "{case}: {status:?}");
-            assert!(missing <= status.refused + repeats && (missing > 0 || status.losses.is_empty()), "{case}: {status:?}");
+            assert!(missing <= status.refused && (missing > 0 || status.losses.is_empty()), "{case}: {status:?}");
             assert!(fault != Fault::None || (status.refused, repeats) == (missing, 0), "{case}: {status:?}");
         }
     }
@@ -275,4 +279,16 @@ async fn a_refused_repeat_is_no_loss() {
     assert_eq!(status.repeats[0].first_ms, now_ms - MINUTE_MS);
     sleep(Duration::from_secs(1)).await;
     assert_eq!(world.sender.node.services.forward.troubled(), forward::Troubled::default());
+}
+
+#[tokio::test(start_paused = true)]
+async fn samples_that_are_too_old_are_a_loss_also_after_a_lost_answer() {
+    let world = World::start().await;
+    let now_ms = world.sender.node.now_ms();
+    world.write(&grid(1, (1..=4).map(|age| now_ms - age * 15_000))).await;
+    let objection = Objection::Before(now_ms - 30_000);
+    let receiver = Receiver { objection, code: 400, fault: Fault::LostAnswers, has_window: true, ..Receiver::default() };
+    world.send_to("window", receiver, now_ms - MINUTE_MS, 2000).await;
+    let status = world.drained("window").await;
+    assert_eq!((world.stored("window").len(), status.sent, status.refused), (2, 2, 2), "{status:?}");
 }

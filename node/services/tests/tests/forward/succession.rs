@@ -134,7 +134,7 @@ async fn c18_a_new_leader_that_lags_behind_its_log_does_not_count_refused_repeat
     // Like Prometheus, the receiver accepts a repeat only of the newest sample.
     let sender = Sender::on(node, move |number, request| {
         let is_accepted = number == 0 || request.samples().iter().all(|sample| sample.1 == newest_ms);
-        status(if is_accepted { 204 } else { 400 })
+        if is_accepted { status(204) } else { status(400).map(|_| "out of order sample".into()) }
     });
     sender.set(newest_ms - 3000, &[("strict", json!({"metadata_config": {"send": false}}))]).await;
 
