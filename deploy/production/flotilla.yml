@@ -3,6 +3,7 @@
 #   flotilla serve --config.file=/etc/flotilla/flotilla.yml --node-name=n1 --zone=a --rpc.advertise-address=n1.example:9481
 node:
   data: /var/lib/flotilla
+  reload_on_sighup: true
 
 cluster:
   name: prod

@@ -67,9 +67,15 @@ class Scrape(unittest.TestCase):
     def test_the_default_jobs_send_only_the_scrape_token(self) -> None:
         jobs = yaml.safe_load(files(render(FULL))["kubernetes.yml"])["scrape_configs"]
         tokens = {job["job_name"]: job.get("authorization", {}).get("credentials_file") for job in jobs}
-        annotated = [job + kind for job in ["pods", "services"] for kind in ["", "-honor-labels", "-kube-state-metrics"]]
+        annotated = [job + kind for job in ["pods", "services"] for kind in ["", "-kube-state-metrics"]]
         expected = dict.fromkeys(["apiserver", "kubelet", "cadvisor"], SCRAPE_TOKEN) | dict.fromkeys(["flotilla", *annotated, "extra"])
         self.assertEqual(tokens, expected)
+
+    def test_further_annotations_and_sidecars_need_a_value(self) -> None:
+        for collection in [{}, {"extendedAnnotations": True}]:
+            jobs = files(render(FULL | {"collection": collection}))["kubernetes.yml"]
+            for text in ["pods-honor-labels", "services-honor-labels", "replacement: honor-labels", "__param_", "true;.*metrics"]:
+                self.assertEqual(text in jobs, bool(collection), text)
 
     def test_a_configuration_of_the_user_stays_as_written_except_for_the_token(self) -> None:
         config = f"# Mine\nscrape_configs:\n  - {{job_name: 007, bearer_token_file: {ACCOUNT_TOKEN}, sample_limit: 1000000}}\n"

@@ -287,7 +287,7 @@ class ChartJobs(Case):
 
         copies = [{"source_labels": ["__address__"], "target_label": name, "replacement": "$1"} for name in ["__param_target", "instance"]]
         probes = service_job("probes", "true", copies) | {"metrics_path": "/probe", "params": {"module": ["http_2xx"]}}
-        values = {"collection": {"cluster": "test", "extraScrapeConfigs": [probes]}}
+        values = {"collection": {"cluster": "test", "extendedAnnotations": True, "extraScrapeConfigs": [probes]}}
         nodes = yaml.safe_load(files(render(values | {"scrape": {"enabled": True}}))["kubernetes.yml"])
         collector = render(values | {"collector": {"enabled": True}})["ConfigMap", "flotilla-collector"]["data"]["config.yml"]
         # Prometheus stands in for the collector, whose receiver scrapes with its code.

@@ -152,7 +152,7 @@ class Scraping(OnRealNode):
     namespace = "scraping"
     values: ClassVar = SMALL | {
         "replicas": 1,
-        "collection": {"cluster": "one", "interval": "10s"},
+        "collection": {"cluster": "one", "interval": "10s", "extendedAnnotations": True},
         "scrape": {"enabled": True, "monitors": {"enabled": True}},
         "agent": {"enabled": True, "workspace": "agent"},
         "workspaces": {"agent": {}},

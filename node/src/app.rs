@@ -120,7 +120,7 @@ fn run_until_signal(config: Config, stop_on: StopOn, sampler: Option<Box<dyn Sam
     Box::pin(async move {
         let io_error = |what| move |source| AppError::Io { what, source };
         let mut signals = StopSignals::listen(stop_on).map_err(io_error("signal handlers"))?;
-        let hangups = signals.reload_on_hangup().map_err(io_error("signal handlers"))?;
+        let hangups = signals.reload_on_hangup(&config).map_err(io_error("signal handlers"))?;
         let exposition = metrics::install();
         let exporter = SpanExporter::new(&config).map_err(AppError::SpanExporter)?;
         connections::raise_descriptor_limit();
@@ -143,7 +143,10 @@ fn run_until_signal(config: Config, stop_on: StopOn, sampler: Option<Box<dyn Sam
         if let Some(exporter) = exporter {
             started.node.cluster().tasks().spawn("span export", exporter.run(Arc::clone(started.node.cluster().tracer())));
         }
-        started.node.cluster().tasks().spawn("reloads on SIGHUP", scraper::file::reload_on(Arc::clone(started.node.scraper()), hangups));
+        if started.node.cluster().config().reloads_on_sighup() {
+            let reloads = scraper::file::reload_on(Arc::clone(started.node.scraper()), hangups);
+            started.node.cluster().tasks().spawn("reloads on SIGHUP", reloads);
+        }
         if let Some(replacement) = started.node.cluster().config().replacement.clone() {
             started.node.cluster().tasks().spawn("history of Prometheus", replacement::run(Arc::clone(&started.node), shared, replacement));
         }

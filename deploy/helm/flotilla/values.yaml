@@ -201,6 +201,8 @@ collection:
     enabled: true
     # Needed if the kubelets have self-signed certificates, as with kubeadm and kind.
     insecureSkipVerify: false
+  # Act on the annotations prometheus.io/honor_labels: "true" and prometheus.io/param_*, and scrape the native sidecars of annotated pods.
+  extendedAnnotations: false
   extraScrapeConfigs: []
 
 # The nodes scrape this Kubernetes cluster themselves. See docs/reference/scrape-kubernetes.md.

@@ -219,7 +219,14 @@ fn a_leader_without_the_setting_keeps_the_rules_and_says_so() {
     assert_eq!(request(port, "POST", "/-/reload", "").unwrap().0, 404);
     assert!(!is_reverted(port, &["rules", "delete", "a.rules"]));
 
-    // Without a file to reload, the signal does not end the node either.
+    // Without a file to reload, SIGHUP keeps its default action. Sending it would prove nothing under `nohup`.
+    let status = node.proc_file("status");
+    let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).unwrap();
+    assert_eq!(u128::from_str_radix(caught.trim(), 16).unwrap() & 1, 0, "SIGHUP has a handler");
+    node.stop();
+
+    let mut node = Node::start(&data, port, &["--bootstrap", "--reload-on-sighup"]);
+    eventually("the node is ready", || node.is_ready().then_some(()));
     let pid = fs::read_to_string(data.join("pid")).unwrap().trim().parse().unwrap();
     kill_process(Pid::from_raw(pid).unwrap(), Signal::HUP).unwrap();
     eventually("the signal is handled", || node.log().contains("SIGHUP: reloading").then_some(()));

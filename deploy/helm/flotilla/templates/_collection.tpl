@@ -18,15 +18,16 @@
 {{- end -}}
 
 {{/*
-The jobs for the annotated pods or services. Takes (dict "job" NAME "role" ROLE "annotated" pod|service "rules" LIST "labels" LIST).
+The jobs for the annotated pods or services. Takes (dict "job" NAME "role" ROLE "annotated" pod|service "rules" LIST "labels" LIST
+"isExtended" BOOL).
 
-A job decides for all its targets whose label wins if a series has one that the target has too. So there are three jobs. They divide the
-targets among them, and all set the same label "job".
+A job decides for all its targets whose label wins if a series has one that the target has too. So there are up to three jobs. They divide
+the targets among them, and all set the same label "job".
 */}}
 {{- define "flotilla.annotatedJobs" -}}
 {{- $annotation := printf "__meta_kubernetes_%s_annotation_prometheus_io" .annotated -}}
 {{- $sources := dict "namespace" "namespace" "service" "service_name" "pod" "pod_name" "node" "pod_node_name" -}}
-{{- range $kind := list "plain" "honor-labels" "kube-state-metrics" }}
+{{- range $kind := compact (list "plain" (ternary "honor-labels" "" .isExtended) "kube-state-metrics") }}
 - job_name: {{ $.job }}{{ if ne $kind "plain" }}-{{ $kind }}{{ end }}
   {{- if eq $kind "honor-labels" }}
   honor_labels: true
@@ -35,7 +36,9 @@ targets among them, and all set the same label "job".
   relabel_configs:
     - {source_labels: [{{ $annotation }}_scrape], regex: "true", action: keep}
     - {target_label: __tmp_kind, replacement: plain}
+    {{- if $.isExtended }}
     - {source_labels: [{{ $annotation }}_honor_labels], regex: "true", target_label: __tmp_kind, replacement: honor-labels}
+    {{- end }}
     - source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_name, __meta_kubernetes_pod_label_k8s_app, __meta_kubernetes_pod_label_app]
       regex: (.*;)?kube-state-metrics(;.*)?
       target_label: __tmp_kind
@@ -47,7 +50,9 @@ targets among them, and all set the same label "job".
     {{- end }}
     - {source_labels: [{{ $annotation }}_scheme], regex: "(https?)", target_label: __scheme__}
     - {source_labels: [{{ $annotation }}_path], regex: (.+), target_label: __metrics_path__}
+    {{- if $.isExtended }}
     - {regex: {{ $annotation }}_param_(.+), replacement: __param_$1, action: labelmap}
+    {{- end }}
     - source_labels: [__address__, {{ $annotation }}_port]
       regex: '(\[.+\]|[^:]+)(?::\d+)?;(\d+)'
       replacement: $1:$2
@@ -71,19 +76,25 @@ targets among them, and all set the same label "job".
 job: pods
 role: pod
 annotated: pod
+isExtended: {{ .Values.collection.extendedAnnotations | default false }}
 labels: [namespace, pod, node]
 rules:
   - {source_labels: [__meta_kubernetes_pod_phase], regex: Running, action: keep}
+  {{- if .Values.collection.extendedAnnotations }}
   # Discovery does not tell a native sidecar from an init container that has ended, so the name of the port decides.
   - source_labels: [__meta_kubernetes_pod_container_init, __meta_kubernetes_pod_container_port_name]
     regex: false;.*|true;.*metrics.*
     action: keep
+  {{- else }}
+  - {source_labels: [__meta_kubernetes_pod_container_init], regex: "true", action: drop}
+  {{- end }}
 {{- end -}}
 
 {{- define "flotilla.serviceJobs" -}}
 job: services
 role: endpointslice
 annotated: service
+isExtended: {{ .Values.collection.extendedAnnotations | default false }}
 labels: [namespace, service, pod, node]
 rules:
   - {source_labels: [__meta_kubernetes_pod_phase], regex: Pending|Succeeded|Failed, action: drop}

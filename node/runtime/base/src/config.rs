@@ -133,6 +133,8 @@ pub struct NodeConfig {
     pub name: String,
     /// Failure zone; empty when there is none.
     pub zone: String,
+    /// Whether SIGHUP reloads files even if there are no scrape files.
+    pub reload_on_sighup: bool,
     /// Not a setting: the simulation reports a lower feature level than the binary has, to stage an upgrade.
     pub reported_level: Option<u32>,
 }
@@ -241,6 +243,12 @@ pub struct AwsConfig {
 }
 
 impl Config {
+    /// Whether SIGHUP reloads files. Otherwise it ends the process.
+    #[must_use]
+    pub fn reloads_on_sighup(&self) -> bool {
+        self.node.reload_on_sighup || self.scrape.has_files()
+    }
+
     /// Where users reach the cluster, without a slash at the end. By default that is this node's HTTP address, with the advertised
     /// host in place of a wildcard. In the place of a Prometheus it is the host name, since a single node advertises loopback.
     #[must_use]

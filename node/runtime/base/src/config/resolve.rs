@@ -152,6 +152,7 @@ fn read(reader: &mut Reader<'_>) -> Config {
             data: reader.read(&s::NODE_DATA, value::path),
             name: reader.read(&s::NODE_NAME, value::name),
             zone: reader.read(&s::NODE_ZONE, value::optional_name),
+            reload_on_sighup: reader.read(&s::NODE_RELOAD_ON_SIGHUP, value::boolean),
         },
         web: WebConfig {
             listen_address: reader.address(&s::WEB_LISTEN_ADDRESS, Address::parse),

@@ -98,6 +98,7 @@ settings! {
     NODE_DATA = May, "node.data", "data", "DIR", "data", "Data directory of this node.";
     NODE_NAME = May, "node.name", "node-name", "NAME", "", "Name of this node in metrics, logs and cluster status. Default: the host name.";
     NODE_ZONE = May, "node.zone", "zone", "ZONE", "", "Failure zone of this node. The replicas of a shard are spread over zones.";
+    NODE_RELOAD_ON_SIGHUP = May, "node.reload_on_sighup", "reload-on-sighup", "BOOL", "false", "Reload files on SIGHUP instead of exiting. A node with scrape files always does.";
     WEB_LISTEN_ADDRESS = May, "web.listen_address", "web.listen-address", "HOST:PORT", ":9480", "Address of the HTTP listener, which serves the API, health checks and /metrics. Without a host, it listens on all IPv4 and IPv6 interfaces.";
     WEB_CORS_ORIGIN = Should, "web.cors_origin", "web.cors.origin", "REGEX", "read-only", "Regular expression for the origins that may call all routes from a browser. It must match the whole origin. The value `read-only` allows any origin to call the read API only.";
     WEB_ALLOWED_HOSTS = May, "web.allowed_hosts", "web.allowed-hosts", "A,B,C", "", "Further host names under which browsers may reach a node without access control, or `*` for any. A node on a loopback address always checks the name; other nodes do if this is set.";

@@ -4,6 +4,7 @@ pub(super) const GIVEN: &[(&str, &str)] = &[
     ("node.data", "/srv"),
     ("node.name", "n1"),
     ("node.zone", "z1"),
+    ("node.reload_on_sighup", "true"),
     ("web.listen_address", "1.2.3.4:80"),
     ("web.cors_origin", "https://.*"),
     ("web.enable_admin_api", "true"),
