@@ -110,7 +110,7 @@ kinds! {
     RulesPaused = "rules_paused", "rules-are-paused", "Rules are paused after a restore.";
     ScrapersPaused = "scrapers_paused", "scrapers-are-paused", "Scrapers are paused after a restore or by the operator.";
     RulesFailing = "rules_failing", "flotillarulefailures", "Rule evaluations are failing.";
-    RulesWaiting = "rules_waiting", "rules-wait-for-samples", "Rules wait for the samples that an outage has delayed.";
+    RulesWaiting = "rules_waiting", "rules-wait-for-samples", "At least one rule group waits for samples after an outage.";
     NotificationsFailing = "notifications_failing", "flotillanotificationfailures", "Notifications are not being delivered.";
     ForwardingBehind = "forwarding_behind", "flotillaforwardingbehind", "A remote write destination is behind.";
     ForwardingLosses = "forwarding_losses", "flotillaforwardinglosses", "A remote write destination has refused or missed samples.";
@@ -168,6 +168,7 @@ impl Problem {
     pub(super) fn shown(&self, place: &str) -> status::Problem {
         let verb = |activity: &Activity| match activity {
             Activity::Query if self.is_partial => "query some past samples".to_owned(),
+            Activity::EvaluateRules if self.kind == Kind::RulesWaiting => "get current results from the waiting groups".to_owned(),
             Activity::Forward => "forward all samples".to_owned(),
             Activity::Notify => "be notified".to_owned(),
             other => other.name().replace('_', " "),

@@ -201,7 +201,10 @@ fn the_problems_of_one_workspace_degrade_the_cluster_and_are_hidden_from_the_oth
     let service = &mut meta.workspaces.get_mut("default").unwrap().service;
     (service.are_rules_paused, service.missing_range) = (true, Some((0, 1)));
     let ids = vec!["default".to_owned(), "deleted".to_owned()];
-    let seen = reporting(&[2], &Health { failing_notifications: ids.clone(), failing_rules: ids, ..Health::default() });
+    let seen = reporting(
+        &[2],
+        &Health { failing_notifications: ids.clone(), waiting_rules: ids.clone(), failing_rules: ids, ..Health::default() },
+    );
     let assessment = assess(&meta, &seen);
     assert_eq!((assessment.verdict, assessment.redundancy), (Verdict::Degraded, "full"));
     assert_eq!(
@@ -210,6 +213,7 @@ fn the_problems_of_one_workspace_degrade_the_cluster_and_are_hidden_from_the_oth
             "A restore has not brought back all samples. Users cannot query some past samples in workspace default.",
             "Rules are paused after a restore. Users cannot evaluate rules in workspace default.",
             "Rule evaluations are failing. Users cannot evaluate rules in workspace default.",
+            "At least one rule group waits for samples after an outage. Users cannot get current results from the waiting groups in workspace default.",
             "Notifications are not being delivered. Users cannot be notified in workspace default.",
         ]
     );

@@ -151,7 +151,7 @@ impl Driver {
             Ok(plan) => plan,
             Err(wait) => {
                 self.hold(wait, slot, now_ms).await;
-                return Ok(());
+                return Box::pin(leader.evaluator().recovery.settle(&node, &leader, &observed, &outages)).await;
             }
         };
         let unimported = Box::pin(gate.rules_reading_before(self.imported_since_ms())).await?;

@@ -109,6 +109,8 @@ pub(crate) struct Recovery {
     record: tokio::sync::Mutex<record::OutageRecord>,
     catalog: tokio::sync::Mutex<Option<Arc<catalog::RuleCatalog>>>,
     surveys: surveys::Surveys,
+    /// When this leader last proposed that the stored outages are complete.
+    settled_at: Mutex<Option<Instant>>,
     /// The gaps of the groups that this leader has evaluated. The replicated state lacks them during a rolling upgrade.
     gaps: Mutex<BTreeMap<GroupId, RuleGaps>>,
     /// From the first replayed slot until [`HOLD`] after the last.

@@ -53,6 +53,9 @@ pub struct State {
     /// The outages of the last hour. Written from feature level 11 on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) outages: Vec<Outage>,
+    /// Up to this time, there was no outage besides `outages`. Written from feature level 11 on, while a slot waits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    outages_settled_ms: Option<Timestamp>,
 }
 
 /// The progress and the alerts of one rule group.
@@ -205,6 +208,8 @@ pub enum Command {
     },
     /// Replaces the recent outages. Written from feature level 11 on.
     SetOutages(Vec<Outage>),
+    /// Notes that the stored outages are complete up to a time. Written from feature level 11 on.
+    SettleOutages(Timestamp),
     /// Sets the labels that alerts get in the workspace's Alertmanager. Written from feature level 9 on.
     SetExternalLabels {
         /// The revision of the meta state that they were read from.
@@ -239,13 +244,19 @@ impl State {
     }
 
     /// Returns the newest evaluated slot, or the oldest slot that is not evaluated if that is earlier.
-    pub(super) fn evaluated_until_ms(&self) -> Option<Timestamp> {
+    fn evaluated_until_ms(&self) -> Option<Timestamp> {
         let cursors = || self.groups.values().flat_map(BTreeMap::values).map(|group| group.cursor);
         cursors().map(|cursor| cursor.slot_ms).max().min(cursors().map(|cursor| cursor.slot_ms.saturating_add(cursor.interval_ms)).min())
     }
 
+    /// Returns the time before which no further outage is looked for, or `None` without groups.
+    pub(super) fn outages_known_until_ms(&self) -> Option<Timestamp> {
+        Some(self.evaluated_until_ms()?.max(self.outages_settled_ms.unwrap_or(Timestamp::MIN)))
+    }
+
     /// Moves cursors and alerts that are after `now_ms` back.
     pub(crate) fn step_back(&mut self, now_ms: Timestamp) {
+        self.outages_settled_ms = self.outages_settled_ms.filter(|settled_ms| *settled_ms <= now_ms);
         for group in self.groups.values_mut().flat_map(BTreeMap::values_mut) {
             // A commit that was prepared before the step is ignored.
             group.sequence += 1;
@@ -367,6 +378,10 @@ pub(crate) fn apply(state: &mut WorkspaceState, now_ms: Timestamp, command: Comm
         Command::Move { from, to } => state.evaluator.hand_over(&from, &to),
         Command::SetOutages(outages) => {
             state.evaluator.outages = outages;
+            Some(Publication::default())
+        }
+        Command::SettleOutages(time_ms) => {
+            state.evaluator.outages_settled_ms = Some(time_ms);
             Some(Publication::default())
         }
         Command::SetExternalLabels { revision, labels } => {

@@ -46,9 +46,9 @@ pub(crate) enum SlotWait {
     #[error(
         "waiting after an outage for the samples of {selector}: {}; {}",
         missing_text(*behind, *live),
-        deadline_ms.map_or_else(|| "writes still fail".to_owned(), |ms| format!("the wait ends at {} unless a backlog arrives", format_time(ms)))
+        end_text(*deadline_ms, *limit_ms)
     )]
-    Samples { selector: String, behind: u64, live: u64, deadline_ms: Option<Timestamp> },
+    Samples { selector: String, behind: u64, live: u64, deadline_ms: Option<Timestamp>, limit_ms: Timestamp },
     /// The text omits the group, whose namespace the reader may not be allowed to see.
     #[error("waiting after an outage for another group, whose results this one reads")]
     Group { id: GroupId, sequence: u64 },
@@ -59,6 +59,13 @@ fn missing_text(behind: u64, live: u64) -> String {
         0 => "samples that are due may still arrive".to_owned(),
         _ => format!("{behind} of {live} series have not reached its end"),
     }
+}
+
+fn end_text(deadline_ms: Option<Timestamp>, limit_ms: Timestamp) -> String {
+    let Some(deadline_ms) = deadline_ms else { return "writes still fail".to_owned() };
+    let deadline = format_time(deadline_ms);
+    let limit = format_time(limit_ms);
+    format!("this wait ends by {deadline}, or by {limit} if a backlog arrives or the leader changes")
 }
 
 /// One slot that is due.
@@ -247,7 +254,13 @@ impl Gate<'_> {
         let survey = self.recovery().surveys.get(request, matchers, window).await.map_err(CallError::unavailable)?;
         if findings.wait.is_none() && survey.arrival(window) == Arrival::Expected {
             let Survey { behind, live, .. } = *survey;
-            findings.wait = Some(SlotWait::Samples { selector: selector_text(matchers), behind, live, deadline_ms: survey.deadline_ms() });
+            findings.wait = Some(SlotWait::Samples {
+                selector: selector_text(matchers),
+                behind,
+                live,
+                deadline_ms: survey.deadline_ms(),
+                limit_ms: survey.limit_ms(),
+            });
         }
         Ok(survey)
     }

@@ -104,7 +104,7 @@ impl Survey {
 
     /// The times to read. The samples before the outage show the interval of each series.
     pub(super) fn range(&self) -> RangeInclusive<Timestamp> {
-        self.outages.first().unwrap_or(&self.recent).start_ms - 2 * LIVE_MS..=self.read_ms.min(self.recent.end_ms + WAIT_MS_MAX)
+        self.outages.first().unwrap_or(&self.recent).start_ms - 2 * LIVE_MS..=self.read_ms.min(self.limit_ms())
     }
 
     /// Adds one series. Its samples are in order.
@@ -147,7 +147,12 @@ impl Survey {
         if self.old_recounted > self.old_before.samples { self.read_ms } else { self.progress_before_ms }
     }
 
-    /// When the wait ends, unless a backlog arrives. `None` while the outage lasts.
+    /// When the wait ends at the latest, under any leader.
+    pub(super) fn limit_ms(&self) -> Timestamp {
+        self.recent.end_ms + WAIT_MS_MAX
+    }
+
+    /// When the wait ends, unless a backlog arrives or a new leader has to watch for one. `None` while the outage lasts.
     pub(super) fn deadline_ms(&self) -> Option<Timestamp> {
         let end_ms = Some(self.recent.end_ms).filter(|end_ms| *end_ms != Outage::ONGOING)?;
         let deadline_ms = if self.is_sole_server {
@@ -155,7 +160,7 @@ impl Survey {
         } else {
             (end_ms + self.recent.backoff_ms() + self.step_ms).max(self.progress_ms() + STALL_MS)
         };
-        Some(deadline_ms.min(end_ms + WAIT_MS_MAX))
+        Some(deadline_ms.min(self.limit_ms()))
     }
 
     /// Whether no more samples are waited for.
