@@ -98,12 +98,16 @@ async fn the_file_of_the_operator_gets_the_credentials_of_the_environment_and_a_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn alerts_are_sent_unsigned_if_there_are_no_credentials() {
-    let servers = Servers::start().await;
-    write(&servers.dir, "rules.yml", "groups: [{name: a, interval: 1s, rules: [{alert: A, expr: vector(1)}]}]");
-    let entry = format!("{{sigv4: {{region: r}}, static_configs: [targets: ['{}']]}}", servers.url.trim_start_matches("http://"));
-    let _node = start(&servers, "", &format!("rule_files: [rules.yml]\nalerting: {{alertmanagers: [{entry}]}}"));
-    receives(&servers, "/api/v2/alerts");
-    assert_eq!(servers.count(&["Credential="]), 0);
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    for variables in [String::new(), format!("AWS_CONTAINER_CREDENTIALS_FULL_URI=http://{}/", silent.local_addr().unwrap())] {
+        let servers = Servers::start().await;
+        write(&servers.dir, "rules.yml", "groups: [{name: a, interval: 1s, rules: [{alert: A, expr: vector(1)}]}]");
+        let entry =
+            format!("{{sigv4: {{region: r}}, timeout: 4s, static_configs: [targets: ['{}']]}}", servers.url.trim_start_matches("http://"));
+        let _node = start(&servers, &variables, &format!("rule_files: [rules.yml]\nalerting: {{alertmanagers: [{entry}]}}"));
+        receives(&servers, "/api/v2/alerts");
+        assert_eq!(servers.count(&["Credential="]), 0);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -151,7 +151,7 @@ fn destinations(node: &ScraperHandle, alerting: &Alerting, urls: &[BTreeSet<Stri
 fn client(node: &ScraperHandle, entry: &Entry) -> Post {
     let unsigned = unsigned_client(node, entry);
     match &entry.sigv4 {
-        Some(identity) => signed::client(node, identity, &entry.http, unsigned),
+        Some(identity) => signed::client(node, identity, entry, unsigned),
         None => unsigned,
     }
 }

@@ -1,5 +1,6 @@
 //! Posts alerts to the Alertmanagers of an entry with `sigv4`.
 
+use super::Entry;
 use crate::ScraperHandle;
 use fetch::aws::{SignError, Sigv4Signer};
 use fetch::{FetchError, Poster};
@@ -7,6 +8,7 @@ use rule_definitions::destination::Post;
 use scrape_config::destination::AwsIdentity;
 use scrape_config::http::HttpClient;
 use std::sync::Arc;
+use std::time::Duration;
 
 const KEPT_CONNECTIONS: usize = 8;
 
@@ -15,15 +17,19 @@ struct SigningClient {
     signer: Sigv4Signer,
     http: HttpClient,
     unsigned: Post,
+    /// After this time without credentials, the alerts are tried without a signature.
+    credentials_wait: Duration,
 }
 
-pub(super) fn client(node: &ScraperHandle, identity: &AwsIdentity, http: &HttpClient, unsigned: Post) -> Post {
+pub(super) fn client(node: &ScraperHandle, identity: &AwsIdentity, entry: &Entry, unsigned: Post) -> Post {
+    let http = &entry.http;
     let client = Arc::new(SigningClient {
         poster: Poster::new(node.fetcher(), node.local.config(), false, KEPT_CONNECTIONS),
         signer: Sigv4Signer::new(node.local.config(), node.local.clock(), identity.clone(), http, false),
         // A signature is valid for one URL.
         http: HttpClient { follow_redirects: false, ..http.clone() },
         unsigned,
+        credentials_wait: Duration::from_millis(entry.timeout_ms.unsigned_abs() / 2),
     });
     Arc::new(move |url, body| {
         let client = Arc::clone(&client);
@@ -33,10 +39,16 @@ pub(super) fn client(node: &ScraperHandle, identity: &AwsIdentity, http: &HttpCl
 
 impl SigningClient {
     async fn post(&self, url: &str, body: String) -> Result<(), SignError> {
-        let headers = match self.signer.sign(&self.poster, url, "application/json", body.as_bytes()).await {
-            Ok(headers) => headers,
-            // The Alertmanager may need no signature. If it does, the missing credentials are the cause to report.
-            Err(error) => return (self.unsigned)(url.to_owned(), body).await.map_err(|_| error),
+        // The Alertmanager may need no signature. If it does, the missing credentials are the cause to report.
+        let post_unsigned = || (self.unsigned)(url.to_owned(), body.clone());
+        let headers = {
+            let mut signing = self.signer.sign(&self.poster, url, "application/json", body.as_bytes());
+            match tokio::time::timeout(self.credentials_wait, &mut signing).await {
+                Ok(Ok(headers)) => headers,
+                Ok(Err(error)) => return post_unsigned().await.map_err(|_| error),
+                Err(_) if post_unsigned().await.is_ok() => return Ok(()),
+                Err(_) => signing.await?,
+            }
         };
         let response = self.poster.post(url, &self.http, headers, body.into()).await?;
         let status = response.status();
