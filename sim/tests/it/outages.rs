@@ -186,6 +186,29 @@ fn a_sender_that_dies_in_an_outage_pages_and_costs_the_others_no_slot() {
 }
 
 #[test]
+fn a_rolling_restart_does_not_move_the_end_of_a_wait() {
+    scenario::run(async |cluster| {
+        let faults = async |site: &Site<'_>, _: &mut Random| {
+            let nodes = site.cluster.nodes();
+            let latest_end = async || {
+                let answer = call(nodes[0], "GET", "/api/v1/rules?rule_group[]=mortal", "").await.text;
+                Some(answer.split_once(", or by ")?.1.split_once(" if a backlog")?.0.to_owned())
+            };
+            site.senders[2].die();
+            site.fail(&nodes[1..], Fault::Kill, 60).await;
+            site.sleep(20).await;
+            let announced = site.cluster.eventually("the group waits", TIMEOUT, latest_end).await;
+            for node in &nodes {
+                site.fail(&[*node], Fault::Stop, 1).await;
+                site.sleep(5).await;
+            }
+            assert_eq!(site.cluster.eventually("the group still waits", TIMEOUT, latest_end).await, announced);
+        };
+        compare::<3>(cluster, LEVEL, faults).await;
+    });
+}
+
+#[test]
 fn a_failover_does_not_wait_for_a_dead_sender() {
     scenario::run(async |cluster| {
         let faults = async |site: &Site<'_>, _: &mut Random| {
