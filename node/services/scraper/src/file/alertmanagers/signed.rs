@@ -12,6 +12,16 @@ use std::time::Duration;
 
 const KEPT_CONNECTIONS: usize = 8;
 
+#[derive(Debug, thiserror::Error)]
+enum SignedPostError {
+    #[error(transparent)]
+    Sign(#[from] SignError),
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    #[error("{signing}; without a signature: {sending}")]
+    Unsigned { signing: SignError, sending: String },
+}
+
 struct SigningClient {
     poster: Poster,
     signer: Sigv4Signer,
@@ -38,14 +48,14 @@ pub(super) fn client(node: &ScraperHandle, identity: &AwsIdentity, entry: &Entry
 }
 
 impl SigningClient {
-    async fn post(&self, url: &str, body: String) -> Result<(), SignError> {
-        // The Alertmanager may need no signature. If it does, the missing credentials are the cause to report.
+    async fn post(&self, url: &str, body: String) -> Result<(), SignedPostError> {
+        // The Alertmanager may need no signature.
         let post_unsigned = || (self.unsigned)(url.to_owned(), body.clone());
         let headers = {
             let mut signing = self.signer.sign(&self.poster, url, "application/json", body.as_bytes());
             match tokio::time::timeout(self.credentials_wait, &mut signing).await {
                 Ok(Ok(headers)) => headers,
-                Ok(Err(error)) => return post_unsigned().await.map_err(|_| error),
+                Ok(Err(signing)) => return post_unsigned().await.map_err(|sending| SignedPostError::Unsigned { signing, sending }),
                 Err(_) if post_unsigned().await.is_ok() => return Ok(()),
                 Err(_) => signing.await?,
             }
