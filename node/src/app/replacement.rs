@@ -9,6 +9,7 @@ mod tool;
 use api::ApiHandle;
 use api::server::router::Shared;
 use base::config::Replacement;
+use imported::{DirectoryPart, Imported};
 use std::fs::{File, TryLockError};
 use std::path::Path;
 use std::sync::Arc;
@@ -33,18 +34,24 @@ pub(super) async fn run(node: Arc<ApiHandle>, shared: Shared, replacement: Repla
 async fn watch_directory(node: &ApiHandle, replacement: &Replacement) {
     loop {
         let path = replacement.tsdb_path.clone();
-        let warnings = base::task::blocking(move || directory_warnings(&path)).await.unwrap_or_default();
+        let data = node.cluster().config().node.data.clone();
+        let warnings = base::task::blocking(move || directory_warnings(&path, &data)).await.unwrap_or_default();
         let before = std::mem::replace(&mut node.replacement().report().directory_warnings, warnings.clone());
         warnings.iter().filter(|warning| !before.contains(warning)).for_each(|warning| tracing::warn!("{warning}"));
         tokio::time::sleep(DIRECTORY_CHECK).await;
     }
 }
 
-/// Finds the other programs that use the directory. Neither of them reports an error itself. Blocks.
-fn directory_warnings(path: &Path) -> Vec<String> {
+/// Finds the other programs that use the directory, and what they have added since the import. None reports an error itself. Blocks.
+fn directory_warnings(path: &Path, data: &Path) -> Vec<String> {
     let mut warnings = Vec::new();
     if File::open(path.join("lock")).is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock))) {
         warnings.push(format!("Prometheus is still running on {}, so both servers scrape and send alerts; stop it", path.display()));
+    } else if Imported::read(path, data).is_ok_and(|imported| DirectoryPart::ALL.into_iter().any(|part| imported.is_due(part))) {
+        warnings.push(format!(
+            "{} has files of Prometheus that are not imported; restart the node to import them, or move them away",
+            path.display()
+        ));
     }
     let shipper = path.join(THANOS_SHIPPER);
     if shipper.exists() {
@@ -55,4 +62,28 @@ fn directory_warnings(path: &Path) -> Vec<String> {
         ));
     }
     warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::imported::ImportOutcome;
+    use super::*;
+    use std::fs;
+
+    #[test]
+    fn what_is_written_after_the_import_is_a_warning_until_it_is_imported() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path();
+        for name in ["wal/00000000", "wal/00000001", "wbl/00000000", "01ARZ3NDEKTSV4RRFFQ69G5FAV/meta.json"] {
+            let file = path.join(name);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, name).unwrap();
+            assert!(directory_warnings(path, path).concat().contains("not imported"), "{name}");
+            let mut imported = Imported::read(path, path).unwrap();
+            for part in DirectoryPart::ALL {
+                imported.record(part, ImportOutcome::Complete).unwrap();
+            }
+            assert!(directory_warnings(path, path).is_empty(), "{name}");
+        }
+    }
 }

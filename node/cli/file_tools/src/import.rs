@@ -313,7 +313,7 @@ fn open_sources(args: &ImportArgs, tmp_dir: &Path, runtime: &Runtime, survey: &m
             directories.push((path.as_path(), discover::data_directory(path)?));
             continue;
         }
-        if let Some(url) = cold::url_of(path).filter(|_| !discover::has_head(path)) {
+        if let Some(url) = cold::url_of(path).filter(|_| !data_directory::has_head(path)) {
             stores.push(url);
             continue;
         }

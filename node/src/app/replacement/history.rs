@@ -86,7 +86,7 @@ async fn take_over(node: &ApiHandle, shared: &Shared, replacement: &Replacement)
         configure(node, id, command, now_ms).await?;
     }
     imported.set_retention(retention_ms);
-    let due: Vec<_> = [DirectoryPart::Head, DirectoryPart::Blocks].into_iter().filter(|part| imported.is_due(*part)).collect();
+    let due: Vec<_> = DirectoryPart::ALL.into_iter().filter(|part| imported.is_due(*part)).collect();
     let mut result = Ok(());
     for part in &due {
         node.replacement().report().import_warning = Some(IMPORTING.to_owned());

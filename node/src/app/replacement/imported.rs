@@ -27,6 +27,9 @@ pub(super) enum ImportOutcome {
 }
 
 impl DirectoryPart {
+    /// In the order of the import.
+    pub(super) const ALL: [Self; 2] = [Self::Head, Self::Blocks];
+
     /// The value for `tool import --only`.
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -123,8 +126,7 @@ impl Imported {
 
     /// Whether the import of a part that is still there was incomplete.
     pub(super) fn has_loss(&self) -> bool {
-        let parts = [DirectoryPart::Head, DirectoryPart::Blocks];
-        parts.into_iter().any(|part| self.lines.contains(part.loss_line()) && !self.names(part).is_empty())
+        DirectoryPart::ALL.into_iter().any(|part| self.lines.contains(part.loss_line()) && !self.names(part).is_empty())
     }
 
     pub(super) fn into_path(self) -> PathBuf {

@@ -29,10 +29,17 @@ impl DataDirectory {
             blocks.extend(entry.file_name().into_string().ok().filter(|name| is_ulid(name) && !entry.path().is_file()));
         }
         blocks.sort();
-        let parts = ["wal", "wbl", "chunks_head"].map(|name| directory.join(name));
-        let broken_links: Vec<PathBuf> = parts.into_iter().filter(|path| path.is_symlink() && !path.exists()).collect();
-        let head = Head::list(directory);
-        let head_fingerprint = (!head.is_empty() || !broken_links.is_empty()).then(|| head.fingerprint());
-        Ok(Self { blocks, head_fingerprint, broken_links })
+        let head_fingerprint = has_head(directory).then(|| Head::list(directory).fingerprint());
+        Ok(Self { blocks, head_fingerprint, broken_links: broken_links(directory) })
     }
+}
+
+/// Whether `directory` has a log or head chunks, readable or not. That makes it a data directory, whatever else it holds.
+pub(super) fn has_head(directory: &Path) -> bool {
+    !Head::list(directory).is_empty() || !broken_links(directory).is_empty()
+}
+
+fn broken_links(directory: &Path) -> Vec<PathBuf> {
+    let parts = ["wal", "wbl", "chunks_head"].map(|name| directory.join(name));
+    parts.into_iter().filter(|path| path.is_symlink() && !path.exists()).collect()
 }

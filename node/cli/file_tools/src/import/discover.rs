@@ -4,9 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use exchange::block::is_ulid;
-use prometheus_wal::Head;
 
-use super::DataDirectory;
+use super::data_directory::{DataDirectory, has_head};
 use crate::transfer::{TransferError, io_error};
 
 /// Levels of directories above the blocks that are searched, as in `data/snapshots/NAME/BLOCK`.
@@ -39,11 +38,6 @@ pub(super) fn data_directory(directory: &Path) -> Result<Found, TransferError> {
         is_data_directory: true,
         ..Found::default()
     })
-}
-
-/// Whether `directory` has a log or head chunks. That makes it a data directory, whatever else it holds.
-pub(super) fn has_head(directory: &Path) -> bool {
-    !Head::list(directory).is_empty()
 }
 
 fn is_block(directory: &Path) -> bool {

@@ -7,7 +7,7 @@ use exchange::block::{Meta, is_ulid};
 use model::Labels;
 
 use super::Survey;
-use super::discover::has_head;
+use super::data_directory::has_head;
 use super::summary::Cause;
 use crate::transfer::TimeRange;
 

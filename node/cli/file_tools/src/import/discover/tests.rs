@@ -60,7 +60,7 @@ fn a_directory_without_a_log_is_searched_for_blocks() {
 }
 
 #[test]
-fn a_takeover_sees_no_stray_file_and_every_broken_link() {
+fn a_takeover_sees_no_stray_file_and_no_import_misses_a_broken_link() {
     for strays in stray_pairs() {
         let root = tempfile::tempdir().unwrap();
         let data = root.path();
@@ -69,9 +69,10 @@ fn a_takeover_sees_no_stray_file_and_every_broken_link() {
         assert!(found.blocks.is_empty() && found.heads.is_empty() && found.deeper.is_empty(), "{found:?}");
 
         [BLOCK, "wal"].into_iter().for_each(|link| std::os::unix::fs::symlink("unmounted", data.join(link)).unwrap());
-        let found = data_directory(data).unwrap();
-        assert_eq!(found.blocks, [data.join(BLOCK)]);
-        assert_eq!(found.broken_links, [data.join("wal")]);
-        assert_eq!(found.own_head().unwrap(), data);
+        for found in [data_directory(data).unwrap(), find(data).unwrap()] {
+            assert_eq!(found.blocks, [data.join(BLOCK)]);
+            assert_eq!(found.broken_links, [data.join("wal")]);
+            assert_eq!(found.own_head().unwrap(), data);
+        }
     }
 }
