@@ -85,13 +85,16 @@ fn embed_ui(out: &mut impl Write) -> io::Result<()> {
 }
 
 /// Builds the UI and returns the directory of its files. It works on a copy, because a build script may write only to `output`.
+///
+/// The bundler is an optional dependency in `package.json`. That separates it from the tools of tests and lints, which are not installed
+/// here, and from the libraries whose licenses the packages list.
 fn build_ui(output: &Path) -> io::Result<PathBuf> {
     let (copy, assets) = (output.join("ui-source"), output.join("ui"));
     let npm = |arguments: &[&str]| run(Command::new("npm").args(arguments).current_dir(copy.join("ui")));
     let built = UI_SOURCES
         .iter()
         .try_for_each(|source| copy_tree(&Path::new("..").join(source), &copy.join(source)))
-        .and_then(|()| npm(&["ci", "--include=dev", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund"]))
+        .and_then(|()| npm(&["ci", "--omit=dev", "--include=optional", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund"]))
         .and_then(|()| npm(&["run", "build", "--", "--emptyOutDir", "--outDir", "../../ui"]));
     let removed = std::fs::remove_dir_all(&copy);
     built.and(removed).map(|()| assets)

@@ -65,7 +65,7 @@ def native_libraries() -> Iterator[Package]:
 def npm_packages() -> Iterator[Package]:
     try:
         # The first line is the UI itself.
-        directories = output("scripts/npm-ui", "ls", "--omit=dev", "--all", "--parseable").splitlines()[1:]
+        directories = output("scripts/npm-ui", "ls", "--omit=dev", "--omit=optional", "--all", "--parseable").splitlines()[1:]
     except subprocess.CalledProcessError as error:
         if error.returncode == NO_NODE:
             return
