@@ -2,7 +2,9 @@
 
 use crate::join::{join, propose_as_joiner};
 use crate::support::keys::{create, eventually_counts, start, write};
-use crate::support::{Joined, caller, ctl, eventually, eventually_async, free_ports, get, id_of, key_flag, now_ms, wait_level};
+use crate::support::{
+    Joined, caller, ctl, eventually, eventually_async, free_ports, get, id_of, key_flag, now_ms, wait_level, wait_placed,
+};
 use cluster::identity::{Identity, Membership};
 use meta::MetaResponse;
 use serde_json::Value;
@@ -60,7 +62,6 @@ async fn repair_member_without_key(earlier_entries: usize) {
         assert!(propose_as_joiner(&address, &meta::testing::created("default", 1, None)).await.is_some());
     }
     let with_key = [flags[0].as_str(), &flags[1]];
-    let _two = Joined::start_with(free_ports(2), "two", &dir, up.port + 1, &with_key);
 
     // Version 0.3.0 has let such a node join, and create a workspace without a key.
     let data = dir.path().join("three");
@@ -71,10 +72,16 @@ async fn repair_member_without_key(earlier_entries: usize) {
     identity.membership = Some(Membership { store_id, cluster_id, founders: BTreeMap::new(), peers: BTreeSet::from([address.clone()]) });
     identity.store(&data).unwrap();
     let port = free_ports(2);
+    // A node adds meta entries while it waits for a replica. Both start together, so that they get one before the checkpoint is due.
+    let _two = Joined::start_with(free_ports(2), "two", &dir, up.port + 1, &with_key);
     let keyless = Joined::start_with(port, "three", &dir, up.port + 1, &with_key[1..]);
     let command = meta::testing::created("plain", 1, None);
-    id_of(url, "two");
+    let two = id_of(url, "two");
     assert_eq!(id_of(url, "three"), store_id);
+    if earlier_entries == 0 {
+        // Without a checkpoint to open, the member catches up from the log and becomes a voter of every group.
+        wait_placed(url, &[1, two, store_id]);
+    }
     assert!(matches!(propose_as_joiner(&address, &command).await, Some(MetaResponse::Workspace { .. })));
     let t = now_ms() / 1000 * 1000;
     write(&client, "plain", 1, t).await;
