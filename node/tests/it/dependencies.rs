@@ -57,7 +57,7 @@ const TABLE: &[[&str; 3]] = &[
     ["file_tools", "base objects", ""],
     ["cli", "base meta cluster documents rule_definitions node/services/ api_types file_tools", "api"],
     ["node", "node/", ""],
-    ["sim", "crates/ promql raft node/ node jepsen", ""],
+    ["sim", "crates/ promql raft tsdb node/ node jepsen", ""],
     ["fuzz", "crates/ tsdb promql meta ingest", ""],
     ["jepsen", "model proto", "rocksdb openraft axum"],
     ["tsload", "proto", "rocksdb openraft axum"],

@@ -10,9 +10,12 @@ use meta::retention::DAY_MS;
 use model::{Clock, StoreId, Timestamp};
 use objects::format::names;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::shard::LocalShard;
+use tsdb::TimeRange;
+use tsdb::store::Day;
 
 /// `--cold.delete-after`.
 const GRACE_MS: i64 = 6000;
@@ -118,11 +121,12 @@ impl Cold {
         for local in &all {
             let state = local.shard.cold();
             let leader = all.iter().find(|other| other.id == local.id && other.group.is_leader());
-            // A follower can still have a part of a day whose samples are all deleted, while the leader has none and nothing to cool.
-            let is_empty = |day| {
+            let is_absent_from_leader = |day| {
                 leader.is_some_and(|leader| !leader.shard.cold().days.contains_key(&day) && days_to_cool(leader).all(|other| other != day))
             };
-            if let Some(day) = days_to_cool(local).find(|day| !is_empty(*day)) {
+            // A follower can still have a part of a day whose samples are all deleted, while the leader has none and nothing to cool.
+            let is_excused = |day| is_absent_from_leader(day) && reads_no_sample(local, day);
+            if let Some(day) = days_to_cool(local).find(|day| !is_excused(*day)) {
                 return Some(format!("day {} of shard {} to cool", storage::cold::date(day), local.id));
             }
             if state.upload.is_some() || !state.garbage.is_empty() || state.days.values().any(|day| day.thawed.is_some()) {
@@ -135,6 +139,17 @@ impl Cold {
         }
         self.bytes_by_stem().into_keys().find(|stem| !live.contains(stem)).map(|stem| format!("the removal of {stem}"))
     }
+}
+
+/// Whether a read of the day from this replica succeeds and finds nothing.
+fn reads_no_sample(local: &LocalShard, day: Day) -> bool {
+    let range = TimeRange { after_ms: day.first_ms() - 1, to_ms: day.last_ms() };
+    let mut has_sample = false;
+    let read = local.shard.read_view().select(&[], range, |_| {
+        has_sample = true;
+        ControlFlow::Break(())
+    });
+    read.is_ok() && !has_sample
 }
 
 fn replicas(stores: &BTreeMap<StoreId, Arc<Store>>) -> Vec<Arc<LocalShard>> {
