@@ -60,9 +60,18 @@ fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }
 
+/// Returns the seed that `SIM_SEED` selects, if it is set.
+///
+/// # Panics
+/// Its value is not a number.
+#[must_use]
+pub fn selected_seed() -> Option<u64> {
+    variable(SEED_VARIABLE).map(|seed| seed.parse().expect("the seed is a number"))
+}
+
 /// Runs the scenario in this process, prints the result and exits.
 fn run_here(scenario: impl AsyncFnOnce(&Cluster) + Send) -> ! {
-    let seed = variable(SEED_VARIABLE).map_or(1, |seed| seed.parse().expect("the seed is a number"));
+    let seed = selected_seed().unwrap_or(1);
     recorders::install();
     // A new thread has not yet seeded its hash maps.
     std::thread::scope(|scope| {

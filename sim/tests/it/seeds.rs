@@ -1,6 +1,7 @@
 //! What holds for every seed holds for these. The determinism tests are also the quick runs of their modes.
 
 use sim::many::{Many, report};
+use sim::nodes::scenario::selected_seed;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -35,6 +36,14 @@ pub(crate) fn hold(first: u64, seeds: u64, arguments: &[&str]) {
     let is_ok = report(&many, &traces, &mut told).unwrap();
     assert!(is_ok, "{}", String::from_utf8_lossy(&told));
     std::fs::remove_dir_all(traces).unwrap();
+}
+
+/// Runs the seed that `SIM_SEED` selects, or else this many seeds from 1.
+pub(crate) fn sweep(seeds: u64, arguments: &[&str]) {
+    match selected_seed() {
+        Some(seed) => hold(seed, 1, arguments),
+        None => hold(1, seeds, arguments),
+    }
 }
 
 /// Runs each seed twice. Checks that it passes, that its runs are the same, and that the seeds differ.
@@ -97,7 +106,13 @@ fn a_journal_holds_each_seed_and_those_that_were_well_are_not_run_again() {
 #[test]
 #[ignore = "slow"]
 fn nodes_keep_their_promises_in_every_seed() {
-    hold(1, 50, &["--storm", "10", "--nodes"]);
+    sweep(50, &["--storm", "10", "--nodes"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn drains_and_removals_survive_faults_in_every_seed() {
+    sweep(2, &["--storm", "10", "--nodes", "--exits"]);
 }
 
 #[test]
@@ -108,7 +123,7 @@ fn rules_and_notifications_survive_faults_in_one_seed() {
 #[test]
 #[ignore = "slow"]
 fn rules_and_notifications_survive_faults_in_every_seed() {
-    hold(1, 12, &["--storm", "20", "--nodes", "--alerts"]);
+    sweep(12, &["--storm", "20", "--nodes", "--alerts"]);
 }
 
 #[test]
@@ -119,19 +134,19 @@ fn scrapes_survive_faults_in_one_seed() {
 #[test]
 #[ignore = "slow"]
 fn scrapes_survive_faults_in_every_seed() {
-    hold(1, 12, &["--storm", "20", "--nodes", "--scrapes"]);
+    sweep(12, &["--storm", "20", "--nodes", "--scrapes"]);
 }
 
 #[test]
 #[ignore = "slow"]
 fn cold_days_survive_faults_in_every_seed() {
-    hold(1, 8, &["--storm", "30", "--nodes", "--cold"]);
+    sweep(8, &["--storm", "30", "--nodes", "--cold"]);
 }
 
 #[test]
 #[ignore = "slow"]
 fn groups_keep_their_promises_in_every_seed() {
-    hold(1, 150, &["--storm", "20"]);
+    sweep(150, &["--storm", "20"]);
 }
 
 #[test]

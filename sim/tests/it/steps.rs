@@ -1,12 +1,18 @@
 //! A node fails at one step of bootstrapping a group or moving a replica. `sim many --nodes --steps` runs all cases.
 
-use crate::seeds::hold;
+use crate::seeds::{hold, sweep};
 use sim::nodes::Case;
 
 /// Runs the case with this description.
 fn holds(case: &str) {
     let seed = Case::all().iter().position(|one| format!("{one:?}") == format!("Case {{ {case} }}")).unwrap() + 1;
     hold(seed as u64, 1, &["--nodes", "--steps"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn c12_a_failure_at_one_step_is_survived_in_every_seed() {
+    sweep(2, &["--nodes", "--steps"]);
 }
 
 #[test]
