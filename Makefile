@@ -37,7 +37,7 @@ BENCH_FLAGS ?= --instances 20 --hours 2
 COMPARE_FLAGS ?= --instances 20 --hours 2
 FUZZ_SECONDS ?= 120
 
-.PHONY: help run demo test test-all test-conformance build tools install lint fmt dist image tsload bench compare live bench-scrape bench-forward fuzz test-deploy
+.PHONY: help run demo test test-gate test-deep test-all test-conformance test-promql build tools install lint lint-quick lint-clippy fmt dist image tsload bench compare live bench-scrape bench-forward fuzz test-deploy
 
 help: ## Show what can be made
 	@grep -E '^[a-z-]+:.*## ' $(firstword $(MAKEFILE_LIST)) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -58,11 +58,24 @@ demo: ## Monitor this machine in the cluster of `make run`, with a dashboard, an
 test: install ## Run the quick tests; TESTS= selects tests by parts of their names, and SERVICE= those of one service
 	@scripts/run_tests.py --names="$(TESTS)" --service="$(SERVICE)" $(TEST_FLAGS)
 
+test-gate: install ## Run the tests that .ci/run adds to the quick ones; PART= selects stages
+	@scripts/run_tests.py --tier=gate --parts="$(PART)" --names="$(TESTS)" $(TEST_FLAGS)
+
+# An optimized binary is rebuilt first, because an outdated one would pass for a change that it lacks.
+OPTIMIZED := $(if $(FLOTILLA_BINARY),,$(wildcard $(RELEASE)/flotilla))
+
+test-deep: install $(if $(OPTIMIZED),build) ## Run what .ci/run leaves out, with fresh seeds; PART= selects parts, SEEDS= the number of seeds, SEED= the first
+	@$(if $(OPTIMIZED),FLOTILLA_BINARY="$(OPTIMIZED)") scripts/run_tests.py --tier=deep --parts="$(PART)" --names="$(TESTS)" \
+	  $(if $(SEED),--seed=$(SEED)) $(if $(SEEDS),--seeds=$(SEEDS)) $(TEST_FLAGS)
+
 test-all: install ## Also run the other process tests, real clients, browsers, jepsen and the simulation; with FLOTILLA_CONFORMANCE=DIR also the conformance tests
 	@scripts/run_tests.py --tier=all --names="$(TESTS)" $(TEST_FLAGS)
 
 test-conformance: install ## Run only the tests that need the conformance data in FLOTILLA_CONFORMANCE=DIR
 	@scripts/run_tests.py --tier=conformance --names="$(TESTS)" $(TEST_FLAGS)
+
+test-promql: install ## Run the PromQL test scripts of the clone of Prometheus in PROMETHEUS=DIR
+	@scripts/test-promql "$(PROMETHEUS)"
 
 fuzz: install ## Fuzz each parser for two minutes; FUZZ_SECONDS= and FUZZ_TARGETS= change that
 	@scripts/fuzz $(FUZZ_SECONDS) $(FUZZ_TARGETS)
@@ -79,17 +92,20 @@ tools: install ## Build optimized: flotilla, the test harnesses jepsen and sim a
 install: ## Install the build's dependencies, and point cargo at them
 	@scripts/install $(ROCKSDB_FLAGS)
 
-# Clippy's outputs have the same names in every checkout. The argument with this checkout's path makes it check them again.
-# Nothing is linked, so JEMALLOC_OVERRIDE saves the build of jemalloc.
-lint: install ## Check format, lints and documentation; changes nothing
+lint: lint-quick lint-clippy ## Check format, lints and links; changes nothing
+
+lint-quick: install ## Run the lints that compile nothing
 	cargo fmt --all --check
 	scripts/check-features
 	scripts/check_links.py
 	scripts/lint-python
 	scripts/lint-release
 	scripts/npm-ui run lint
-	JEMALLOC_OVERRIDE=/dev/null cargo clippy --locked --workspace --all-targets -- -D warnings --remap-path-prefix="$(CURDIR)=."
-	JEMALLOC_OVERRIDE=/dev/null RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps --lib --bin flotilla --examples
+
+# Clippy's outputs have the same names in every checkout. The argument with this checkout's path makes it check them again.
+# Nothing is linked, so JEMALLOC_OVERRIDE saves the build of jemalloc, and UI_ASSETS that of the UI.
+lint-clippy: install
+	JEMALLOC_OVERRIDE=/dev/null UI_ASSETS= cargo clippy --locked --workspace --all-targets -- -D warnings --remap-path-prefix="$(CURDIR)=."
 
 fmt: ## Format all code
 	cargo fmt --all

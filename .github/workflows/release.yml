@@ -54,6 +54,10 @@ jobs:
     needs: chart
     uses: ./.github/workflows/ci.yml
 
+  deep:
+    needs: chart
+    uses: ./.github/workflows/deep.yml
+
   packages:
     needs: chart
     strategy:
@@ -116,7 +120,7 @@ jobs:
           if-no-files-found: error
 
   publish:
-    needs: [chart, check, image]
+    needs: [chart, check, deep, image]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:
