@@ -67,7 +67,7 @@ pub use state::MetaState;
 
 /// The feature level of this binary. It grows with each version that writes what the one before cannot read; such things are
 /// written only once the cluster's own level, that of its oldest binary, has reached it.
-pub const LEVEL: u32 = 11;
+pub const LEVEL: u32 = 12;
 
 /// The level from which on the meta group keeps how far the logs of stores were synced, and a node the addresses of the others.
 pub const LEVEL_SYNCED: u32 = 2;
@@ -286,6 +286,9 @@ pub const LEVEL_RULER: u32 = 8;
 
 /// The level from which rules wait for their samples after an outage, and nodes take over the work of an unavailable peer in new ways.
 pub const LEVEL_OUTAGES: u32 = 11;
+
+/// The level from which single alerts wait for their samples, and control groups store how far each has been evaluated.
+pub const LEVEL_WAITING_ALERTS: u32 = 12;
 
 /// The level from which nodes answer the RPC `WriteBatch`.
 pub const LEVEL_WRITE_BATCH: u32 = 11;
