@@ -8,6 +8,8 @@ use fetch::aws::SignError;
 use std::time::Duration;
 
 const WRITTEN_HEADERS: [&str; 2] = ["x-prometheus-remote-write-samples-written", "x-prometheus-remote-write-histograms-written"];
+/// How Mimir, Cortex, Amazon's service and Flotilla name a limit that refuses only new series.
+const SERIES_LIMITS: [&str; 2] = ["series limit", "series memory limit"];
 
 /// Why a request must be sent again.
 #[derive(Debug, thiserror::Error)]
@@ -61,7 +63,7 @@ impl Failure {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Accepted,
-    /// The destination has stored what it can, and refuses the other samples.
+    /// The destination has stored what it can, and refuses the other samples. `written` is 0 if it does not tell.
     Counted {
         written: usize,
         message: String,
@@ -111,8 +113,18 @@ pub(crate) fn classify(
         _ => match written.filter(|written| is_version_2 && *written > 0) {
             Some(written) if written == samples => Ok(Verdict::Accepted),
             Some(written) => Ok(Verdict::Counted { written, message: describe() }),
-            None => Ok(Verdict::Refused { message: describe() }),
+            None => Ok(refusal(describe())),
         },
+    }
+}
+
+/// A receiver at its series limit has stored the samples of the series that it knows, so a search would only delay later ones.
+fn refusal(message: String) -> Verdict {
+    let text = message.to_ascii_lowercase();
+    if SERIES_LIMITS.iter().any(|limit| text.contains(limit)) {
+        Verdict::Counted { written: 0, message: message + " (the samples of its existing series are probably stored)" }
+    } else {
+        Verdict::Refused { message }
     }
 }
 

@@ -6,6 +6,8 @@
 #[path = "../../../db/ingest/src/tests/wire.rs"]
 mod wire;
 
+#[path = "forward/delays.rs"]
+mod delays;
 #[path = "forward/rejections.rs"]
 mod rejections;
 #[path = "forward/succession.rs"]
