@@ -1,5 +1,8 @@
 //! The slots of targets, and the series that end when targets come and go.
 
+#[path = "scraper/stalls.rs"]
+mod stalls;
+
 use fetch::FetchError;
 use promql::Value;
 use scrape_config::job::Protocol;

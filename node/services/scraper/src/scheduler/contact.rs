@@ -10,13 +10,17 @@ const GAP_MAX: Duration = Duration::from_millis(1250);
 const STALL_MAX: Duration = Duration::from_secs(1);
 /// A reply that was under way when a scrape failed proves nothing.
 const MARGIN: Duration = Duration::from_millis(50);
+/// A node is cut off once no majority has answered for this long.
+pub(super) const CONFIRMATION_MAX: Duration = Duration::from_secs(3);
 
-/// Since when this node has been running, and in contact with a majority of nodes, without a break.
+/// The breaks in which this node was not running, or not in contact with a majority of nodes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Contact {
     observed_at: Duration,
     majority_seen_at: Duration,
     unbroken_since: Duration,
+    /// The length of all breaks so far.
+    lost: Duration,
 }
 
 impl Contact {
@@ -25,15 +29,20 @@ impl Contact {
         let seen_at = majority_seen_at.unwrap_or_default();
         let has_stalled = now.saturating_sub(self.observed_at) > STALL_MAX;
         if has_stalled || now.saturating_sub(seen_at) > GAP_MAX || seen_at.saturating_sub(self.majority_seen_at) > GAP_MAX {
+            self.lost += now.saturating_sub(self.unbroken_since.max(self.observed_at.min(self.majority_seen_at)));
             self.unbroken_since = now;
         }
         (self.observed_at, self.majority_seen_at) = (now, seen_at);
         has_stalled
     }
 
-    /// Whether the contact was unbroken from `start` to `end`. `None` until a majority has answered after `end`.
-    pub(crate) fn covers(&self, start: Duration, end: Duration) -> Option<bool> {
-        if self.unbroken_since > start { Some(false) } else { (self.majority_seen_at > end + MARGIN).then_some(true) }
+    /// Returns the length of the breaks since `earlier`, once a majority has answered after `end`.
+    pub(crate) fn lost_since(&self, earlier: &Self, end: Duration) -> Option<Duration> {
+        (self.majority_seen_at > end + MARGIN).then(|| self.lost.saturating_sub(earlier.lost))
+    }
+
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.observed_at.saturating_sub(self.majority_seen_at) > CONFIRMATION_MAX
     }
 
     pub(crate) fn unbroken_for(&self) -> Duration {
@@ -46,31 +55,40 @@ mod tests {
     use super::*;
     use std::ops::Range;
 
-    /// Ticks every 250 ms except while `paused`, with a ping every 500 ms except while `cut`. Returns the first result for the scrape.
-    fn is_trusted(scrape: Range<u64>, cut: Range<u64>, paused: Range<u64>) -> bool {
-        let (mut contact, mut seen_at, ms) = (Contact::default(), None, Duration::from_millis);
-        for now in (5_000..60_000).step_by(250).filter(|now| !paused.contains(now)) {
+    /// Ticks every 250 ms except while `paused`, with a ping every 500 ms except while `cut`. Returns the milliseconds that a scrape lost.
+    fn lost_ms(scrape: Range<u64>, cut: Range<u64>, paused: Range<u64>) -> Option<u128> {
+        let ms = Duration::from_millis;
+        let mut contact = Contact::default();
+        let mut at_start = contact;
+        let mut seen_at = None;
+        for now in (5_000..scrape.end.max(paused.end) + 3_000).step_by(250).filter(|now| !paused.contains(now)) {
             if now % 500 == 0 && !cut.contains(&now) {
                 seen_at = Some(ms(now));
             }
             contact.observe(ms(now), seen_at);
-            if let Some(result) = contact.covers(ms(scrape.start), ms(scrape.end)).filter(|_| now >= scrape.end) {
-                assert!(now <= scrape.end.max(paused.end) + 1_500, "the result came at {now}");
-                return result;
+            if now <= scrape.start {
+                at_start = contact;
+            }
+            if let Some(lost) = contact.lost_since(&at_start, ms(scrape.end)) {
+                return Some(lost.as_millis());
             }
         }
-        panic!("no result");
+        assert!(contact.is_cut_off());
+        None
     }
 
     #[test]
-    fn a_failure_counts_only_if_the_node_was_running_and_connected_throughout() {
-        let (refused, timed_out, never) = (20_100..20_101, 20_100..30_100, 0..0);
-        assert!(is_trusted(refused.clone(), never.clone(), never.clone()));
-        assert!(is_trusted(timed_out.clone(), 10_000..15_000, 16_000..18_000), "earlier faults do not matter");
-        assert!(is_trusted(timed_out.clone(), 25_000..25_100, never.clone()), "one lost ping does not matter");
-        assert!(!is_trusted(refused.clone(), 20_050..50_000, never.clone()));
-        assert!(!is_trusted(refused, 20_050..21_100, never.clone()));
-        assert!(!is_trusted(timed_out.clone(), 20_000..29_000, never.clone()), "the partition has healed before the timeout");
-        assert!(!is_trusted(timed_out, never, 20_200..40_000));
+    fn a_scrape_loses_the_time_in_which_the_node_was_paused_or_cut_off() {
+        const REFUSED: Range<u64> = 20_100..20_101;
+        const TIMED_OUT: Range<u64> = 20_100..30_100;
+        const NEVER: Range<u64> = 0..0;
+        assert_eq!(lost_ms(REFUSED, NEVER, NEVER), Some(0));
+        assert_eq!(lost_ms(TIMED_OUT, 10_000..15_000, 16_000..18_000), Some(0), "earlier faults do not matter");
+        assert_eq!(lost_ms(TIMED_OUT, 25_000..25_100, NEVER), Some(0), "one lost ping does not matter");
+        assert_eq!(lost_ms(REFUSED, 20_050..50_000, NEVER), None);
+        assert_eq!(lost_ms(REFUSED, 20_050..21_100, NEVER), Some(1_500));
+        assert_eq!(lost_ms(TIMED_OUT, 20_000..29_000, NEVER), Some(9_500), "the partition has healed before the timeout");
+        assert_eq!(lost_ms(TIMED_OUT, NEVER, 22_200..23_500), Some(1_500));
+        assert_eq!(lost_ms(TIMED_OUT, NEVER, 20_200..40_000), Some(20_000));
     }
 }

@@ -52,6 +52,8 @@ struct Planned<T> {
     slots: Slots,
     phase: Phase,
     due_ms: i64,
+    /// Whether its last slot was skipped. The next one is then scraped however late, or a node that is always late would hide the target.
+    was_late: bool,
 }
 
 /// The targets for which this node has work, by hash. `T` is what is kept from scrape to scrape.
@@ -80,7 +82,7 @@ impl<T: Clone> Schedule<T> {
                 // The previous owner may have failed before it wrote the latest slot.
                 let catches_up = self.listed.contains(hash) && slots.is_in_time(slots.latest(now_ms), now_ms);
                 let due_ms = if catches_up { slots.latest(now_ms) } else { slots.next(now_ms) };
-                Planned { target: new_target(*hash), slots, phase: Phase::Owned, due_ms }
+                Planned { target: new_target(*hash), slots, phase: Phase::Owned, due_ms, was_late: false }
             });
         }
         self.listed = listed.keys().copied().collect();
@@ -104,10 +106,12 @@ impl<T: Clone> Schedule<T> {
                     continue;
                 }
                 Phase::Owned | Phase::Released { .. } => {
+                    let slots = if planned.was_late { slots.allowing_late() } else { slots };
                     action = slots.is_in_time(slot_ms, now_ms).then(|| Action::Scrape { target: planned.target.clone(), slots, slot_ms });
                     if planned.phase == Phase::Owned {
                         self.missed += ((slot_ms - due_ms) / slots.interval_ms()).unsigned_abs() + u64::from(action.is_none());
                     }
+                    planned.was_late = action.is_none();
                     planned.due_ms = slots.next(now_ms);
                 }
             }
@@ -250,6 +254,17 @@ mod tests {
             heir.list(OF_OTHER).run_until(death_s + 4).list(OWNED).run_until(76);
             assert!(dead.written.iter().chain(&heir.written).collect::<BTreeSet<_>>().len() >= 4, "{death_s}");
         }
+    }
+
+    #[test]
+    fn a_node_that_is_always_late_scrapes_every_second_slot() {
+        let mut node = Node::default();
+        node.list(OWNED);
+        for slot_s in [15, 30, 45, 60] {
+            node.now_ms = (slot_s + 5) * 1000;
+            node.run_until(slot_s + 6);
+        }
+        assert_eq!(node.written, [30, 60]);
     }
 
     #[test]

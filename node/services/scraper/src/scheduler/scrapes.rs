@@ -1,5 +1,6 @@
 //! The scrapes of one target: the request, the decision whether its result counts, and the samples.
 
+use super::contact::{CONFIRMATION_MAX, Contact};
 use super::slots::Slots;
 use crate::list::{Entry, Shared, Spec};
 use crate::queue::{self, Write, WriteStatus};
@@ -26,8 +27,8 @@ use tokio::sync::Semaphore;
 const SLOTS_IN_PROGRESS_MAX: usize = 4;
 /// A request that ends this long after its timeout was interrupted by a pause of the process. Its data may be of a later slot.
 const OVERRUN_MAX: Duration = Duration::from_millis(500);
-/// How long a failure waits for its confirmation, in case the scheduler has stopped observing.
-const CONFIRMATION_MAX: Duration = Duration::from_secs(3);
+/// How long the scrapes of a target may fail for lack of the node's resources before they write `up` 0.
+const BUSY_MAX: Duration = Duration::from_secs(60);
 
 /// One target of a pool.
 #[derive(Debug)]
@@ -61,6 +62,8 @@ pub(super) struct Scraped {
     series: tokio::sync::Mutex<Vec<Tracked>>,
     in_progress: Arc<Semaphore>,
     last: Mutex<BTreeMap<u64, Last>>,
+    /// For each member whose latest results the node may have caused: when the first of them was withheld.
+    withheld_at: Mutex<BTreeMap<u64, Duration>>,
     write_status: WriteStatus,
 }
 
@@ -102,12 +105,14 @@ impl Scraped {
             series,
             in_progress: Arc::new(Semaphore::new(SLOTS_IN_PROGRESS_MAX)),
             last,
+            withheld_at: Mutex::default(),
             write_status,
         }
     }
 
     pub(super) fn set_members(&self, members: Vec<Member>) {
         self.last.lock().retain(|id, _| members.iter().any(|member| member.id == *id));
+        self.withheld_at.lock().retain(|id, _| members.iter().any(|member| member.id == *id));
         *self.members.lock() = members.into();
     }
 
@@ -198,12 +203,28 @@ impl Scraped {
             return Some(Fetched { member, rules, time_ms, duration: Duration::ZERO, result: Err(error.to_string()), is_too_large: false });
         }
         let start = node.local.clock().monotonic();
+        let contact = *node.scheduler.contact.borrow();
         let Exchange { result, end } = self.exchange(node, member).await?;
         let (duration, is_too_large) =
             (end.saturating_sub(start), matches!(result, Err(FetchError::TooLarge { .. } | FetchError::LargerThanMemory { .. })));
-        let is_interrupted = duration > timeout(member) + OVERRUN_MAX || matches!(result, Err(FetchError::Busy));
-        if is_interrupted || result.is_err() && !is_too_large && !was_in_contact(node, start, end).await {
-            return None;
+        let overrun = Some(duration.saturating_sub(timeout(member))).filter(|overrun| *overrun > OVERRUN_MAX);
+        let is_busy = matches!(result, Err(FetchError::Busy));
+        let is_doubtful = match &result {
+            Err(_) if !is_too_large => {
+                // A target that had most of the time to itself is to blame.
+                let lost = lost_time(node, &contact, end).await?.max(overrun.unwrap_or_default());
+                is_busy || 2 * lost > duration.min(timeout(member))
+            }
+            _ => overrun.is_some(),
+        };
+        if is_doubtful {
+            // One interruption costs a target its slot. If another one follows before any result, a real fault must not stay hidden.
+            let withheld_at = *self.withheld_at.lock().entry(member.id).or_insert_with(|| node.local.clock().monotonic());
+            if start <= withheld_at + if is_busy { BUSY_MAX } else { Duration::ZERO } {
+                return None;
+            }
+        } else {
+            self.withheld_at.lock().remove(&member.id);
         }
         Some(Fetched { member, rules, time_ms, duration, result: result.map_err(|error| error.to_string()), is_too_large })
     }
@@ -277,16 +298,13 @@ async fn rules(node: &ScraperHandle, member: &Member) -> Result<Arc<dyn Compiled
     spec.rules_of(target).get_or_init(compile).await.clone()
 }
 
-/// Waits until it is known whether this node was running and connected from `start` to `end`.
-async fn was_in_contact(node: &ScraperHandle, start: Duration, end: Duration) -> bool {
+/// Returns how long this node was paused or out of contact during a request, or `None` if it is cut off.
+async fn lost_time(node: &ScraperHandle, at_start: &Contact, end: Duration) -> Option<Duration> {
+    if planted::is(Bug::ScrapeFailureUnconfirmed) {
+        return Some(Duration::ZERO);
+    }
     let mut contact = node.scheduler.contact.subscribe();
-    let result = async {
-        loop {
-            let known = contact.borrow_and_update().covers(start, end);
-            if known.is_some() || contact.changed().await.is_err() {
-                return known;
-            }
-        }
-    };
-    planted::is(Bug::ScrapeFailureUnconfirmed) || tokio::time::timeout(CONFIRMATION_MAX, result).await == Ok(Some(true))
+    let is_known = |contact: &Contact| contact.lost_since(at_start, end).is_some() || (at_start.is_cut_off() && contact.is_cut_off());
+    let known = tokio::time::timeout(CONFIRMATION_MAX, contact.wait_for(is_known)).await;
+    known.ok()?.ok()?.lost_since(at_start, end)
 }

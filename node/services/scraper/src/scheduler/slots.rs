@@ -10,6 +10,8 @@ const LONG_INTERVAL_MS: i64 = 10_000;
 pub(crate) struct Slots {
     interval_ms: i64,
     offset_ms: i64,
+    /// Whether a scrape may start at any time before the next slot.
+    may_be_late: bool,
 }
 
 impl Slots {
@@ -17,7 +19,12 @@ impl Slots {
         let interval_ms = interval_ms.max(1);
         let offset_ms = (hash % interval_ms.unsigned_abs()).cast_signed();
         let step_ms = if interval_ms >= LONG_INTERVAL_MS && interval_ms % 1000 == 0 { 1000 } else { TICK_MS };
-        Self { interval_ms, offset_ms: if interval_ms % step_ms == 0 { offset_ms - offset_ms % step_ms } else { offset_ms } }
+        let offset_ms = if interval_ms % step_ms == 0 { offset_ms - offset_ms % step_ms } else { offset_ms };
+        Self { interval_ms, offset_ms, may_be_late: false }
+    }
+
+    pub(crate) fn allowing_late(self) -> Self {
+        Self { may_be_late: true, ..self }
     }
 
     pub(crate) fn interval_ms(self) -> i64 {
@@ -36,7 +43,7 @@ impl Slots {
 
     /// Whether a scrape that starts at `now_ms` may still have the timestamp `slot_ms`.
     pub(crate) fn is_in_time(self, slot_ms: i64, now_ms: i64) -> bool {
-        (now_ms - slot_ms).saturating_mul(4) < self.interval_ms
+        (now_ms - slot_ms).saturating_mul(if self.may_be_late { 1 } else { 4 }) < self.interval_ms
     }
 
     /// Whether a target that shares these slots, and has an interval at least as long, is scraped in `slot_ms`.
