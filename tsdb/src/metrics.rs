@@ -11,6 +11,9 @@ pub const METADATA_DROPPED: &str = "flotilla_metadata_dropped_total";
 /// Senders of several with the same series that shards began to follow.
 pub const ELECTIONS: &str = "flotilla_ha_elections_total";
 
+/// Parts of standby HA replicas that must be sent again.
+pub const POSTPONED: &str = "flotilla_ha_postponed_writes_total";
+
 /// Series in the rows that a leader resolved, by how it found them.
 pub const SERIES_LOOKUPS: &str = "flotilla_tsdb_series_lookup_total";
 
@@ -28,6 +31,11 @@ pub fn describe() {
         ELECTIONS,
         Unit::Count,
         "HA elections on this node's replicas, by workspace: initially one per shard, then one per failover."
+    );
+    describe_counter!(
+        POSTPONED,
+        Unit::Count,
+        "Attempts to write the backlog of a standby HA replica while the elected one is awaited after an outage, by workspace."
     );
     describe_counter!(INDEX_CACHE, Unit::Count, "Matcher lookups in the index cache, by result: hit or miss.");
     describe_gauge!(INDEX_CACHE_BYTES, Unit::Bytes, "Size of the index cache in bytes.");
@@ -49,6 +57,11 @@ pub(crate) fn count_metadata_dropped() {
 /// Counts a sender that is followed from now on.
 pub(crate) fn count_election(workspace: &str) {
     counter!(ELECTIONS, "workspace" => workspace.to_owned()).increment(1);
+}
+
+/// Counts a part that the leader has postponed.
+pub(crate) fn count_postponed(workspace: &str) {
+    counter!(POSTPONED, "workspace" => workspace.to_owned()).increment(1);
 }
 
 /// Counts a look-up of a matcher in a segment.

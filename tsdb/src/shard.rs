@@ -19,6 +19,7 @@ mod continuing;
 mod damage;
 mod delete;
 mod digest;
+mod election;
 mod fence;
 mod flush;
 mod forget;

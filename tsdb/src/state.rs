@@ -4,6 +4,7 @@ mod cold;
 mod day_versions;
 mod elections;
 mod exemplars;
+mod handovers;
 mod import_elections;
 mod import_sources;
 mod import_unknown;
@@ -20,8 +21,9 @@ mod tombstones;
 pub(crate) use cold::Cold;
 pub use day_versions::DayVersion;
 pub(crate) use day_versions::DayVersions;
-pub(crate) use elections::{ElectionTimes, Elections, Heard, InheritedElection, Probe};
+pub(crate) use elections::{ElectionTimes, Elections, Heard, InheritedElection, Probe, SCRAPE_DELAY_MS, STEP_MS_MAX};
 pub(crate) use exemplars::{Exemplars, Stored, StoredExemplar};
+pub(crate) use handovers::{HandoverIndexes, Handovers, SeriesGap};
 pub(crate) use import_elections::ImportElections;
 pub(crate) use import_sources::{ImportSources, Minutes, Source as ImportSource, hour_of, minute_of};
 pub(crate) use kept::{KeptSeries, SeriesOwner};
@@ -100,6 +102,8 @@ pub(crate) struct Replicated {
     pub(crate) ring: BatchRing,
     /// Of several senders of the same series, those that are followed.
     pub(crate) elections: Elections,
+    /// The gaps that recent failovers have left.
+    pub(crate) handovers: Handovers,
     /// The series that follow another HA replica than the elected one. Copied on the first change in a part.
     pub(crate) kept: Arc<KeptSeries>,
     /// The HA replicas that imports stored last.
@@ -117,6 +121,10 @@ pub(crate) struct Replicated {
 impl Replicated {
     /// Moves entry time; an entry stamped earlier than one before it takes that one's time.
     pub(crate) fn advance(&mut self, time_ms: Timestamp) {
+        if self.rules_version >= RulesVersion::V6 {
+            self.elections.excuse_outage(self.time_ms, time_ms);
+            self.handovers.expire(time_ms.saturating_sub(self.limits.late_window_ms.max(self.limits.out_of_order_window_ms)));
+        }
         self.time_ms = self.time_ms.max(time_ms);
         self.ring.expire(self.time_ms);
     }

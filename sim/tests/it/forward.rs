@@ -192,13 +192,14 @@ fn c18_a_hanging_destination_adds_no_entries_and_a_backlog_outlives_a_hibernatin
 
         receiver.lock().is_down = true;
         write_for(nodes[0], 3).await;
-        cluster.sleep(10 * SECOND).await;
+        // The failover timeout of the HA pair adds entries.
+        cluster.sleep(40 * SECOND).await;
         let applied = || {
             let replicas = nodes[0].inspect(|node| node.storage().shards().all()).unwrap();
             replicas.iter().filter(|local| local.workspace.as_str() == "default").map(|local| local.shard.applied()).collect::<Vec<_>>()
         };
         let before = applied();
-        cluster.sleep(50 * SECOND).await;
+        cluster.sleep(35 * SECOND).await;
         assert_eq!(applied(), before);
         assert!((3..=18).contains(&receiver.lock().hung));
 

@@ -1,8 +1,96 @@
 //! HA replicas and the time of their shards.
 
-use crate::support::{NO_USAGE_TRACKING, create_workspace, write};
-use sim::scenario::{self, Series};
+use crate::support::{NO_USAGE_TRACKING, create_workspace, value, wait_level, write};
+use futures::future::join_all;
+use sim::scenario::{self, Node, Series};
 use std::time::Duration;
+
+const SCRAPE: Duration = Duration::from_secs(15);
+const SCRAPE_MS: i64 = 15_000;
+const ONE_SHARD: &str = "--cluster.initial-shards=1";
+
+/// Writes the samples of a counter of milliseconds, and returns the status.
+async fn send(node: Node<'_>, replica: &str, times_ms: impl IntoIterator<Item = i64>) -> u16 {
+    let samples: Vec<_> = times_ms.into_iter().map(|time_ms| (time_ms, time_ms as f64)).collect();
+    write(node, "default", &[Series::new("work_total", &[("cluster", "eu"), ("__replica__", replica)], &samples)]).await.status
+}
+
+/// The times of the scrapes from `first_ms` until now.
+fn scrapes_since(node: Node<'_>, first_ms: i64) -> impl Iterator<Item = i64> {
+    (first_ms..=node.cluster.now_ms()).step_by(SCRAPE_MS as usize)
+}
+
+/// Checks that the counter has no reset, and no gap of more than one scrape interval from `first_ms` until now.
+async fn assert_complete(node: Node<'_>, first_ms: i64) {
+    let now_ms = node.cluster.now_ms();
+    let body = node.query("default", "work_total[1h]", now_ms).await.assert_status(200).json();
+    let points = body["data"]["result"][0]["values"].as_array().unwrap();
+    let times_ms = points.iter().map(|point| (point[0].as_f64().unwrap() * 1000.0).round() as i64);
+    let times_ms: Vec<i64> = [first_ms].into_iter().chain(times_ms).chain([now_ms]).collect();
+    assert!(times_ms.windows(2).all(|pair| pair[1] - pair[0] <= SCRAPE_MS + 1000), "{times_ms:?}");
+    assert_eq!(value(node, "default", "resets(work_total[1h])", now_ms).await, 0.0);
+}
+
+/// Lets both replicas write twice, and then stops all nodes for two minutes. Returns the time of the first scrape.
+async fn outage(nodes: &[Node<'_>]) -> i64 {
+    let cluster = nodes[0].cluster;
+    wait_level(nodes).await;
+    let first_ms = cluster.now_ms();
+    for time_ms in [first_ms, first_ms + SCRAPE_MS] {
+        cluster.sleep(Duration::from_millis((time_ms - cluster.now_ms()).max(0).unsigned_abs())).await;
+        assert_eq!([send(nodes[0], "a", [time_ms]).await, send(nodes[0], "b", [time_ms + 1]).await], [204, 202]);
+    }
+    nodes.iter().for_each(|node| node.kill());
+    cluster.sleep(8 * SCRAPE).await;
+    join_all(nodes.iter().map(|node| node.restart())).await;
+    first_ms
+}
+
+#[test]
+fn c10_a_restarted_standby_that_returns_first_from_an_outage_leaves_no_gap() {
+    scenario::run(async |cluster| {
+        let nodes @ [node, ..] = cluster.start::<3>(&[NO_USAGE_TRACKING, ONE_SHARD]).await;
+        let first_ms = outage(&nodes).await;
+        assert_eq!(send(node, "b", [cluster.now_ms()]).await, 202);
+        cluster.sleep(Duration::from_secs(5)).await;
+        assert_eq!(send(node, "a", scrapes_since(node, first_ms + 2 * SCRAPE_MS)).await, 204);
+        assert_complete(node, first_ms).await;
+    });
+}
+
+#[test]
+fn c10_the_backlog_of_the_standby_is_stored_soon_if_the_elected_replica_dies_in_an_outage() {
+    scenario::run(async |cluster| {
+        let [node] = cluster.start(&[NO_USAGE_TRACKING, ONE_SHARD]).await;
+        let first_ms = outage(&[node]).await;
+        let ready_ms = cluster.now_ms();
+        assert_eq!(send(node, "b", scrapes_since(node, first_ms + 2 * SCRAPE_MS + 1)).await, 204);
+        assert!(cluster.now_ms() - ready_ms <= 18_000, "{} ms", cluster.now_ms() - ready_ms);
+        assert!(node.metric(r#"flotilla_ha_postponed_writes_total{workspace="default"}"#).await > Some(0.0));
+        assert_eq!(send(node, "b", scrapes_since(node, first_ms + 2 * SCRAPE_MS + 1)).await, 204);
+        assert_complete(node, first_ms).await;
+    });
+}
+
+#[test]
+fn c10_a_current_standby_replaces_a_replica_that_is_371_s_behind_and_leaves_no_gap() {
+    const LAG_MS: i64 = 371_000;
+    scenario::run(async |cluster| {
+        let [node] = cluster.start(&[NO_USAGE_TRACKING, ONE_SHARD]).await;
+        wait_level(&[node]).await;
+        let first_ms = cluster.now_ms() - LAG_MS;
+        let mut statuses = Vec::new();
+        for round in 0..5 {
+            assert_eq!(send(node, "a", [first_ms + round * SCRAPE_MS]).await, 204);
+            statuses.push(send(node, "b", [cluster.now_ms()]).await);
+            cluster.sleep(SCRAPE).await;
+        }
+        assert_eq!(statuses[2..], [204; 3], "{statuses:?}");
+        assert_eq!(send(node, "a", scrapes_since(node, first_ms + 5 * SCRAPE_MS)).await, 204);
+        assert_eq!(send(node, "a", [cluster.now_ms()]).await, 202);
+        assert_complete(node, first_ms).await;
+    });
+}
 
 /// Nodes confirm the time once a minute, so the workspaces begin at different distances from a confirmation.
 #[test]

@@ -242,6 +242,22 @@ impl<'a> WriteRows<'a> {
         self.rows
     }
 
+    /// Visits the timestamp of each float and histogram in the remaining rows.
+    pub(crate) fn for_each_timestamp(&self, mut visit: impl FnMut(model::Timestamp)) -> Result<(), Corruption> {
+        let mut rows = self.clone();
+        while let Some(row) = rows.next_row()? {
+            for _ in 0..row.samples {
+                visit(rows.next_sample()?.timestamp_ms);
+            }
+            for _ in 0..row.records {
+                if let Item::Sample(record) = rows.next_record()? {
+                    visit(record.timestamp_ms);
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// The ids of the series that are named by one, in row order.
     pub(crate) fn known(&self) -> impl Iterator<Item = Result<u32, Corruption>> {
         let (mut series, mut next_series) = (self.series, self.next_series);

@@ -41,14 +41,20 @@ pub enum RulesVersion {
     /// - A part of a standby HA replica can have rows that the shard stores.
     /// - A delete removes exemplars.
     V5 = 5,
+    /// Written from feature level 12 on. It differs from [`Self::V5`] as follows:
+    ///
+    /// - An outage of the shard does not count as the silence of an elected HA replica.
+    /// - A current standby replaces an elected replica that stays far behind.
+    /// - A deposed replica fills the time before the first sample of its successor, in each series.
+    V6 = 6,
 }
 
 impl RulesVersion {
     /// The newest version that this binary knows.
-    pub const NEWEST: Self = Self::V5;
+    pub const NEWEST: Self = Self::V6;
 
     pub(crate) fn from_number(number: u8) -> Option<Self> {
-        [Self::V1, Self::V2, Self::V3, Self::V4, Self::V5].into_iter().find(|version| *version as u8 == number)
+        [Self::V1, Self::V2, Self::V3, Self::V4, Self::V5, Self::V6].into_iter().find(|version| *version as u8 == number)
     }
 
     pub(super) fn read(r: &mut Reader<'_>) -> Result<Self, EntryError> {

@@ -5,10 +5,13 @@
 
 use super::{PartError, PartInput};
 use crate::entry::{LeftOut, Origin};
+use crate::head::join;
 use crate::metadata::FamilyMetadata;
+use crate::metrics;
 use crate::record::Item;
 use crate::rows::{RowError, Rows};
 use crate::shard::Shard;
+use crate::state::SCRAPE_DELAY_MS;
 use model::Timestamp;
 use std::collections::BTreeSet;
 
@@ -22,6 +25,27 @@ pub(super) struct StandbyPart<'a> {
     pub(super) metadata: Vec<FamilyMetadata<'a>>,
     /// The hash of all rows.
     pub(super) hash: u64,
+    /// The oldest and the newest sample of the rows that are left out.
+    range: Option<(Timestamp, Timestamp)>,
+}
+
+impl Shard {
+    /// Whether the sender of a part must repeat it later. `now_ms` is cluster time.
+    ///
+    /// That holds for the backlog of a standby while the elected replica has not returned from an outage of the shard. If it never
+    /// does, this is the only copy of those samples.
+    #[must_use]
+    pub fn postpones(&self, now_ms: Timestamp, input: PartInput<'_>) -> bool {
+        let is_postponed = matches!(input.origin, Origin::Twin(twin) if self.is_awaiting_elected(now_ms, twin))
+            && StandbyPart::leave_out(self, input.rows, BTreeSet::new())
+                .ok()
+                .and_then(|part| part?.range)
+                .is_some_and(|(oldest_ms, _)| now_ms.saturating_sub(oldest_ms) > SCRAPE_DELAY_MS);
+        if is_postponed {
+            metrics::count_postponed(self.store().identity().workspace.as_str());
+        }
+        is_postponed
+    }
 }
 
 impl<'a> StandbyPart<'a> {
@@ -32,6 +56,9 @@ impl<'a> StandbyPart<'a> {
             return Ok(None);
         }
         let Some(whole) = Self::leave_out(shard, input.rows, BTreeSet::new())? else { return Ok(None) };
+        if whole.range.is_some_and(|(oldest_ms, newest_ms)| shard.needs_standby_rows(now_ms, twin.cluster, oldest_ms, newest_ms)) {
+            return Ok(None);
+        }
         let kept = shard.unmatched_rows(now_ms, twin, input.rows)?;
         Ok(if kept.is_empty() { Some(whole) } else { Self::leave_out(shard, input.rows, kept)? })
     }
@@ -40,6 +67,7 @@ impl<'a> StandbyPart<'a> {
     fn leave_out(shard: &Shard, buffer: &'a [u8], kept: BTreeSet<u32>) -> Result<Option<Self>, RowError> {
         let map = shard.map_state();
         let mut left_out = LeftOut { seen_rev: map.seen_rev, ..LeftOut::default() };
+        let mut range = None;
         let mut rows = Rows::new(buffer);
         for row in rows.by_ref() {
             let row = row?;
@@ -47,13 +75,18 @@ impl<'a> StandbyPart<'a> {
                 continue;
             }
             let is_own = |t| map.places(shard.id(), row.placement, t);
-            let mut is_all_own = row.samples().all(|sample| is_own(sample.timestamp_ms));
+            let mut is_all_own = true;
+            let mut note_sample = |t| {
+                is_all_own &= is_own(t);
+                range = Some(join(range, t, t));
+            };
+            row.samples().for_each(|sample| note_sample(sample.timestamp_ms));
             let mut are_exemplars_own = true;
             let samples_before = left_out.samples;
             left_out.samples += row.samples().len() as u32;
             row.records(|item, _| match item {
                 Item::Sample(record) => {
-                    is_all_own &= is_own(record.timestamp_ms);
+                    note_sample(record.timestamp_ms);
                     left_out.samples += 1;
                     left_out.histograms += u32::from(record.value.content().is_histogram());
                 }
@@ -69,6 +102,6 @@ impl<'a> StandbyPart<'a> {
         }
         let mut metadata = rows.into_metadata();
         shard.retain_new_metadata(&mut metadata);
-        Ok(Some(Self { kept, left_out, metadata, hash: xxhash_rust::xxh3::xxh3_64(buffer) }))
+        Ok(Some(Self { kept, left_out, metadata, hash: xxhash_rust::xxh3::xxh3_64(buffer), range }))
     }
 }

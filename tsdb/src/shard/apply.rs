@@ -2,12 +2,12 @@
 
 use super::write::{HaRole, Writer, Written};
 use super::{Shard, SinceCheckpoint};
-use crate::entry::{Entry, EntryError, EntryPart, InheritElections, Origin, Parts, RulesVersion, Twin, expand};
+use crate::entry::{Entry, EntryError, EntryPart, Origin, Parts, RulesVersion, Twin, expand};
 use crate::error::{Corruption, StoreError};
 use crate::head::{Head, Series};
 use crate::metrics;
 use crate::rows::RowError;
-use crate::state::{Heard, KeptSeries, Replicated};
+use crate::state::{KeptSeries, Replicated, STEP_MS_MAX};
 use crate::store::{SliceCache, StoreView};
 use crate::verdict::{ApplyResponse, PartVerdict, Refusal};
 use bytes::Bytes;
@@ -121,9 +121,13 @@ impl Shard {
         self.halted.store(true, Ordering::SeqCst);
         let payload = expand(payload).map_err(|source| ApplyError::Entry { point, source: source.into() })?;
         let kept_from_ms = replicated.kept_from_ms();
+        let before_ms = replicated.time_ms;
         let (response, accepted) = self.dispatch(&mut replicated, point, &payload).map_err(|fault| fault.at(point))?;
         if replicated.kept_from_ms() > kept_from_ms {
             replicated.change_forwarding(|forwarding, stored| forwarding.expire(kept_from_ms, stored));
+        }
+        if replicated.time_ms.saturating_sub(before_ms) > STEP_MS_MAX {
+            self.told.all_elections(&replicated);
         }
         replicated.applied = Some(point);
         self.told.time(&replicated);
@@ -215,11 +219,7 @@ impl Shard {
                     self.told.all(replicated);
                 }
             }
-            Entry::InheritElections(InheritElections { time_ms, cluster, elections }) => {
-                let now_ms = time_ms.max(replicated.time_ms);
-                elections.into_iter().for_each(|election| replicated.elections.inherit(now_ms, cluster, election));
-                self.told.elections(replicated, cluster);
-            }
+            Entry::InheritElections(entry) => self.inherit_elections(replicated, entry),
             Entry::Open { placement_key, generations } => {
                 replicated.map.open(placement_key, generations);
                 self.told.all(replicated);
@@ -304,7 +304,7 @@ impl Shard {
         let is_taken = match part.origin {
             Origin::Twin(twin) => {
                 self.observe_standby(replicated, twin, &part).map_err(EntryError::from)?;
-                self.hear(replicated, twin)
+                self.hear(replicated, twin, &part).map_err(EntryError::from)?
             }
             Origin::RemoteWrite | Origin::SelfMetrics | Origin::Rule | Origin::Scrape => true,
         };
@@ -329,6 +329,9 @@ impl Shard {
             if let Some(newest_ms) = newest_ms.filter(|_| is_taken && replicated.rules_version >= RulesVersion::V5) {
                 replicated.elections.cover(cluster, newest_ms);
             }
+            if is_taken && replicated.rules_version >= RulesVersion::V6 {
+                replicated.elections.note_progress(cluster);
+            }
             self.told.elections(replicated, cluster);
         }
         if let Some(left_out) = left_out {
@@ -346,16 +349,6 @@ impl Shard {
         }
         replicated.ring.put(replicated.time_ms, key, &verdict);
         Ok(verdict)
-    }
-
-    /// Whether a part of one of several senders of the same series is taken.
-    fn hear(&self, replicated: &mut Replicated, twin: Twin<'_>) -> bool {
-        let heard = replicated.elections.hear(replicated.time_ms, twin);
-        self.told.elections(replicated, twin.cluster);
-        if heard == Heard::Elected {
-            metrics::count_election(self.store().identity().workspace.as_str());
-        }
-        heard != Heard::PassedOver
     }
 
     /// Seals what idle series have open and lets those go of which the store holds everything: samples, number and labels. Which those

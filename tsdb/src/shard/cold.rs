@@ -11,7 +11,6 @@ use super::apply::Fault;
 use crate::cold::{ColdDay, ColdDeletes, ColdState, OutdatedDay};
 use crate::entry::{ColdEntry, RulesVersion, WriteRows};
 use crate::error::Corruption;
-use crate::record::Item;
 use crate::state::{DayVersion, Replicated, Tombstones};
 use crate::store::Day;
 use crate::view::TimeRange;
@@ -163,21 +162,11 @@ pub(super) fn admitting_cold_day(state: &Replicated, rows: &WriteRows<'_>) -> Re
     if state.cold.state.days_in(*admitted_ms.start(), *admitted_ms.end()).next().is_none() {
         return Ok(None);
     }
-    let (mut rows, mut found) = (rows.clone(), None);
-    let mut check = |t: Timestamp| {
+    let mut found = None;
+    rows.for_each_timestamp(|t| {
         if found.is_none() && admitted_ms.contains(&t) && state.cold.holds(t) {
             found = Day::of(t);
         }
-    };
-    while let Some(row) = rows.next_row()? {
-        for _ in 0..row.samples {
-            check(rows.next_sample()?.timestamp_ms);
-        }
-        for _ in 0..row.records {
-            if let Item::Sample(record) = rows.next_record()? {
-                check(record.timestamp_ms);
-            }
-        }
-    }
+    })?;
     Ok(found)
 }

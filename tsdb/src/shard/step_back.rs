@@ -23,6 +23,7 @@ impl Shard {
         state.ahead_until_ms = state.bounds.map(|(_, newest)| newest);
         state.ring.step_back(time_ms);
         state.elections.step_back(time_ms);
+        state.handovers.step_back(time_ms);
         state.tombstones.step_back(time_ms);
         state.cold.step_back(time_ms);
         Arc::make_mut(&mut state.families).step_back(time_ms);

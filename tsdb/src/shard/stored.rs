@@ -96,6 +96,10 @@ impl Restored for State<'_, '_> {
         &mut self.replicated.elections
     }
 
+    fn handovers(&mut self) -> &mut crate::state::Handovers {
+        &mut self.replicated.handovers
+    }
+
     fn kept(&mut self) -> &mut crate::state::KeptSeries {
         Arc::make_mut(&mut self.replicated.kept)
     }

@@ -15,6 +15,7 @@ mod failover;
 mod forget;
 mod forward;
 mod full;
+mod ha_backlogs;
 mod ha_pairs;
 mod import;
 mod import_replicas;

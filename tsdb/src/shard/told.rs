@@ -88,7 +88,7 @@ impl Told {
         self.time(state);
         self.counted(state.meter.as_ref().map_or(0, |meter| meter.map_rev));
         self.families(state);
-        self.elections.write().clone_from(&state.elections);
+        self.all_elections(state);
         *self.kept.write() = Arc::clone(&state.kept);
         *self.rules.write() = Rules {
             limits: state.limits,
@@ -112,6 +112,19 @@ impl Told {
     pub(super) fn elections(&self, state: &Replicated, cluster: &str) {
         self.elections.write().catch_up(&state.elections, cluster);
         *self.kept.write() = Arc::clone(&state.kept);
+    }
+
+    /// Takes over all elections, after an entry that may have followed an outage.
+    pub(super) fn all_elections(&self, state: &Replicated) {
+        self.elections.write().clone_from(&state.elections);
+    }
+
+    pub(super) fn wants_tick(&self, now_ms: Timestamp) -> bool {
+        self.elections.read().wants_tick(self.time_ms(), now_ms)
+    }
+
+    pub(super) fn is_awaiting_elected(&self, now_ms: Timestamp, twin: Twin<'_>) -> bool {
+        self.elections.read().is_awaiting_elected(self.time_ms(), now_ms, twin)
     }
 
     pub(super) fn election_times(&self, cluster: &str) -> Option<ElectionTimes> {

@@ -1,6 +1,7 @@
 //! Writing one part of an entry into the head, sample by sample.
 
 mod ha;
+mod handover;
 mod late;
 mod newcomers;
 
@@ -9,8 +10,8 @@ pub(super) use ha::HaRole;
 use super::Shard;
 use super::apply::Fault;
 use super::cold::admitting_cold_day;
-use super::judge::{Decision, Newest, judge, newest_of};
-use crate::entry::{Continuing, Created, EntryError, Origin, RejectedRows, RulesVersion, SeriesRef, WriteRow, WriteRows};
+use super::judge::{Decision, Newest, Rules, judge, newest_of};
+use crate::entry::{Continuing, Created, EntryError, Limits, Origin, RejectedRows, RulesVersion, SeriesRef, WriteRow, WriteRows};
 use crate::head::{Head, Line, join};
 use crate::import::HaReplica;
 use crate::metadata::FamilyMetadata;
@@ -20,6 +21,7 @@ use crate::state::{Replicated, Stored, hour_of, minute_of};
 use crate::store::Day;
 use crate::verdict::{FirstError, PartVerdict, Refusal};
 use ha::{HaSender, OfferedSample};
+use handover::GapChange;
 use late::LateLookups;
 use model::hash::fp128;
 use model::labels::METRIC_NAME;
@@ -71,6 +73,7 @@ pub(super) struct Writer<'a> {
     replica: Option<u64>,
     /// Set if some samples may be an exception to `is_taken`.
     ha: Option<HaSender>,
+    gap_change: Option<GapChange>,
     is_scrape: bool,
     /// Whether a sample has changed [`Replicated::import_sources`].
     has_changed_sources: bool,
@@ -99,6 +102,7 @@ impl<'a> Writer<'a> {
             is_taken,
             replica: None,
             ha: None,
+            gap_change: None,
             is_scrape: false,
             has_changed_sources: false,
             verdict: PartVerdict::default(),
@@ -357,11 +361,11 @@ impl<'a> Writer<'a> {
                 }
             }
             let content = Content::Float(sample.value.to_bits());
-            if self.deduplicates(state, head, slot, OfferedSample { timestamp_ms: sample.timestamp_ms, content }) {
+            let offered = OfferedSample { timestamp_ms: sample.timestamp_ms, content };
+            if self.deduplicates(state, head, slot, offered)? {
                 continue;
             }
-            let find = || self.late.find(state, head, slot, sample.timestamp_ms);
-            let decision = judge(state.rules(), known_newest(state, line), sample.timestamp_ms, content, find)?;
+            let decision = self.decide(state, head, slot, known_newest(state, line), offered)?;
             match decision {
                 Decision::Append => {
                     let before_ms = line.latest_ms();
@@ -389,6 +393,19 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
+    /// Validates a sample of an existing series. The backlog of a deposed HA replica is late rather than out of order.
+    #[inline]
+    fn decide(&mut self, state: &Replicated, head: &Head, slot: u32, newest: Newest, sample: OfferedSample) -> Result<Decision, Fault> {
+        let backlog_limits;
+        let mut rules = state.rules();
+        if self.gap_change.is_some_and(|change| change.is_backlog) {
+            let out_of_order_window_ms = state.limits.out_of_order_window_ms.max(state.limits.late_window_ms);
+            backlog_limits = Limits { out_of_order_window_ms, ..state.limits };
+            rules = Rules { limits: &backlog_limits, ..rules };
+        }
+        judge(rules, newest, sample.timestamp_ms, sample.content, || self.late.find(state, head, slot, sample.timestamp_ms))
+    }
+
     fn refuse(&mut self, head: &Head, slot: u32, ordinal: u32, kind: Refusal, timestamp_ms: Timestamp) {
         let shard = self.shard;
         self.verdict.refuse(kind, || FirstError { ordinal, kind, labels: shard.labels_in_head(head, slot).to_string(), timestamp_ms });
@@ -400,11 +417,11 @@ impl<'a> Writer<'a> {
         let timestamp_ms = record.timestamp_ms;
         let record = as_stored(record, newest_content(state, line));
         let content = record.value.content();
-        if self.deduplicates(state, head, slot, OfferedSample { timestamp_ms, content }) {
+        let offered = OfferedSample { timestamp_ms, content };
+        if self.deduplicates(state, head, slot, offered)? {
             return Ok(());
         }
-        let find = || self.late.find(state, head, slot, timestamp_ms);
-        let decision = judge(state.rules(), known_newest(state, line), timestamp_ms, content, find)?;
+        let decision = self.decide(state, head, slot, known_newest(state, line), offered)?;
         let before_ms = line.latest_ms();
         match decision {
             Decision::Append if self.refuses_wake(state, head, slot, ordinal, (before_ms, timestamp_ms)) => return Ok(()),

@@ -3,9 +3,11 @@
 mod coverage;
 mod inherit;
 mod interval;
+mod tenure;
 
 pub(crate) use inherit::InheritedElection;
 pub(crate) use interval::Probe;
+pub(crate) use tenure::STEP_MS_MAX;
 
 use crate::entry::{RulesVersion, Twin};
 use crate::error::Corruption;
@@ -14,11 +16,12 @@ use coverage::Coverage;
 use interval::ScrapeInterval;
 use model::Timestamp;
 use std::collections::BTreeMap;
+use tenure::Tenure;
 
 /// The failover timeout of [`RulesVersion::V1`], and the shortest default timeout since, in milliseconds of entry time.
 pub(crate) const SILENT_MS: i64 = 30_000;
 /// How late a scrape may arrive without causing a failover. Prometheus holds samples back for up to 5 s and a scrape takes up to 10 s.
-const SCRAPE_DELAY_MS: i64 = 15_000;
+pub(crate) const SCRAPE_DELAY_MS: i64 = 15_000;
 /// The scrape interval assumed until one is measured: Prometheus's default.
 const ASSUMED_INTERVAL_MS: u32 = 60_000;
 /// Clusters of which a sender can be followed at a time: as many as Amazon's service allows a workspace.
@@ -45,7 +48,7 @@ impl Failover {
         match (timeout_ms, version) {
             (Some(timeout_ms), _) => Self::Fixed(i64::from(timeout_ms)),
             (None, RulesVersion::V1) => Self::Fixed(SILENT_MS),
-            (None, RulesVersion::V2 | RulesVersion::V3 | RulesVersion::V4 | RulesVersion::V5) => Self::ByScrapeInterval,
+            (None, _) => Self::ByScrapeInterval,
         }
     }
 }
@@ -64,6 +67,7 @@ struct Followed {
     /// Belongs to the cluster, so it outlasts a failover.
     interval: ScrapeInterval,
     coverage: Coverage,
+    tenure: Tenure,
 }
 
 /// The times by which the samples of one cluster are deduplicated.
@@ -77,6 +81,9 @@ pub(crate) struct ElectionTimes {
     pub(crate) failover_ms: Option<Timestamp>,
     /// The sample time that the elected replica has reached. `None` before version 5 of the write rules.
     pub(crate) progress_ms: Option<Timestamp>,
+    /// When the elected replica took over from another. `None` before version 6.
+    pub(crate) began_ms: Option<Timestamp>,
+    behind_since_ms: Option<Timestamp>,
 }
 
 impl ElectionTimes {
@@ -89,11 +96,17 @@ impl ElectionTimes {
 
 impl Followed {
     fn new(replica: &str, heard_ms: Timestamp) -> Self {
-        Self { replica: replica.into(), heard_ms, interval: ScrapeInterval::default(), coverage: Coverage::default() }
+        Self {
+            replica: replica.into(),
+            heard_ms,
+            interval: ScrapeInterval::default(),
+            coverage: Coverage::default(),
+            tenure: Tenure::default(),
+        }
     }
 
     fn is_silent(&self, now_ms: Timestamp, failover: Failover) -> bool {
-        now_ms.saturating_sub(self.heard_ms) >= self.timeout_ms(failover)
+        now_ms.saturating_sub(self.heard_ms).saturating_sub(self.tenure.excused_ms) >= self.timeout_ms(failover)
     }
 
     fn timeout_ms(&self, failover: Failover) -> i64 {
@@ -129,18 +142,27 @@ impl Elections {
             if !is_same && !followed.is_silent(now_ms, self.failover) {
                 return Heard::PassedOver;
             }
-            followed.heard_ms = now_ms;
-            if is_same {
-                return Heard::Followed;
+            if !is_same {
+                return self.replace(now_ms, Twin { cluster, replica });
             }
-            followed.replica = replica.into();
-            followed.coverage.fail_over();
-            return Heard::Elected;
+            followed.heard_ms = now_ms;
+            followed.tenure.excused_ms = 0;
+            return Heard::Followed;
         }
         if !self.make_room(now_ms) {
             return Heard::NoRoom;
         }
         self.clusters.insert(cluster.into(), Followed::new(replica, now_ms));
+        Heard::Elected
+    }
+
+    /// Elects the sender in place of the elected replica of its cluster.
+    pub(crate) fn replace(&mut self, now_ms: Timestamp, Twin { cluster, replica }: Twin<'_>) -> Heard {
+        let Some(followed) = self.clusters.get_mut(cluster) else { return Heard::NoRoom };
+        followed.replica = replica.into();
+        followed.heard_ms = now_ms;
+        followed.coverage.fail_over();
+        followed.tenure = Tenure { began_ms: followed.tenure.began_ms, ..Tenure::default() };
         Heard::Elected
     }
 
@@ -165,6 +187,8 @@ impl Elections {
             failover_ms: followed.coverage.failover_ms,
             // A single sample from the future is no progress.
             progress_ms: followed.coverage.newest_ms.min(Some(followed.heard_ms)),
+            began_ms: followed.tenure.began_ms,
+            behind_since_ms: followed.tenure.behind_since_ms,
         })
     }
 
@@ -191,6 +215,7 @@ impl Elections {
             followed.heard_ms = followed.heard_ms.min(now_ms);
             followed.interval.step_back(now_ms);
             followed.coverage.step_back(now_ms);
+            followed.tenure.step_back(now_ms);
         }
     }
 
@@ -225,6 +250,7 @@ impl Elections {
                 own.heard_ms = followed.heard_ms;
                 own.interval = followed.interval;
                 own.coverage = followed.coverage;
+                own.tenure = followed.tenure;
             }
             // There was no room.
             (None, None) => {}
@@ -235,7 +261,7 @@ impl Elections {
     /// Each as a record of its own: `cluster | replica | heard_ms i64`.
     pub(crate) fn write(&self, mut record: impl FnMut(&[u8])) {
         let mut out = Vec::new();
-        for (cluster, Followed { replica, heard_ms, interval: _, coverage: _ }) in &self.clusters {
+        for (cluster, Followed { replica, heard_ms, interval: _, coverage: _, tenure: _ }) in &self.clusters {
             out.clear();
             put_bytes(&mut out, cluster.as_bytes());
             put_bytes(&mut out, replica.as_bytes());

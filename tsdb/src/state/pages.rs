@@ -14,6 +14,7 @@
 //!          | 22 times with samples of unknown HA replicas (see `import_unknown`)
 //!          | 23 destination or unsent sample (see `crate::forward`)   (only after `Forward`)
 //!          | 26 sample times that an HA cluster has covered | 27 series of a standby HA replica (see `kept`)   (only from rules version 5 on)
+//!          | 28 tenure of an elected HA replica | 29 HA handover (see `handovers`)   (only from rules version 6 on)
 //!          | 30 cold day, upload or garbage (see `cold`)      (only after `ColdBegin`)
 //! ```
 //!
@@ -87,6 +88,10 @@ enum Kind {
     HaCoverage = 26,
     /// Written only after a `SetHaKeepUnmatched` entry: from feature level 11 on.
     KeptSeries = 27,
+    /// Written only under version 6 of the write rules: from feature level 12 on.
+    HaTenure = 28,
+    /// Likewise.
+    HaHandover = 29,
     /// Written only after a `ColdBegin` entry: from feature level 9 on.
     Cold = 30,
 }
@@ -152,6 +157,7 @@ impl<F: FnMut(&[u8]) -> Result<(), StoreError>> PageWriter<F> {
             forwarding,
             ring,
             elections,
+            handovers,
             kept,
             import_elections,
             import_sources,
@@ -190,6 +196,8 @@ impl<F: FnMut(&[u8]) -> Result<(), StoreError>> PageWriter<F> {
         elections.write(|followed| record(Kind::Election, followed));
         elections.write_intervals(|interval| record(Kind::ScrapeInterval, interval));
         elections.write_coverage(|coverage| record(Kind::HaCoverage, coverage));
+        elections.write_tenures(|tenure| record(Kind::HaTenure, tenure));
+        handovers.write(|handover| record(Kind::HaHandover, handover));
         kept.write(|series| record(Kind::KeptSeries, series));
         import_elections.write(|elected| record(Kind::ImportElection, elected));
         import_sources.write(|range| record(Kind::ImportSource, range));
@@ -322,6 +330,8 @@ pub(crate) trait Restored {
     fn ring(&mut self) -> &mut super::BatchRing;
     /// The state taken so far, to which senders that are followed are added.
     fn elections(&mut self) -> &mut super::Elections;
+    /// The state taken so far, to which HA handovers are added.
+    fn handovers(&mut self) -> &mut super::Handovers;
     /// The state taken so far, to which the series of standby HA replicas are added.
     fn kept(&mut self) -> &mut super::KeptSeries;
     /// The state taken so far, to which the HA replicas of imports are added.
@@ -360,6 +370,8 @@ pub(crate) fn read_page(page: &[u8], into: &mut impl Restored) -> Result<(), Unr
             k if k == Kind::Election as u8 => into.elections().read(&mut r)?,
             k if k == Kind::ScrapeInterval as u8 => into.elections().read_interval(&mut r)?,
             k if k == Kind::HaCoverage as u8 => into.elections().read_coverage(&mut r)?,
+            k if k == Kind::HaTenure as u8 => into.elections().read_tenure(&mut r)?,
+            k if k == Kind::HaHandover as u8 => into.handovers().read(&mut r)?,
             k if k == Kind::KeptSeries as u8 => into.kept().read(&mut r)?,
             k if k == Kind::ImportElection as u8 => into.import_elections().read(&mut r)?,
             k if k == Kind::ImportSource as u8 => into.import_sources().read(&mut r)?,

@@ -144,6 +144,9 @@ impl Restored for Sink {
     fn elections(&mut self) -> &mut Elections {
         &mut self.state.elections
     }
+    fn handovers(&mut self) -> &mut Handovers {
+        &mut self.state.handovers
+    }
     fn kept(&mut self) -> &mut KeptSeries {
         Arc::make_mut(&mut self.state.kept)
     }

@@ -213,6 +213,9 @@ pub const LEVEL_WRITE_RULES_V4: u32 = 10;
 /// The level from which shards switch to `tsdb::entry::RulesVersion::V5`, and ingest rules can have `ha_keep_unmatched`.
 pub const LEVEL_WRITE_RULES_V5: u32 = 11;
 
+/// The level from which shards switch to `tsdb::entry::RulesVersion::V6`.
+pub const LEVEL_WRITE_RULES_V6: u32 = 12;
+
 /// The level from which a node holds more groups than its heartbeat interval used to allow, and the preferred leader of a new group gets
 /// its highest replica ID.
 pub const LEVEL_MANY_GROUPS: u32 = 8;

@@ -3,12 +3,14 @@
 //! Two replicas scrape at different times, so interleaving their samples can make a counter fall. A series therefore changes its replica
 //! only after its newest sample.
 
+use super::handover::SeriesOffer;
 use super::{Writer, known_newest};
 use crate::entry::{RulesVersion, Twin};
 use crate::head::Head;
 use crate::record::Content;
+use crate::shard::apply::Fault;
 use crate::shard::judge::Newest;
-use crate::state::{ElectionTimes, Replicated, SeriesOwner, places};
+use crate::state::{ElectionTimes, HandoverIndexes, Replicated, SeriesOwner, places};
 use model::Timestamp;
 use std::sync::Arc;
 
@@ -26,8 +28,12 @@ pub(in crate::shard) enum HaRole {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HaSender {
     replica: u64,
-    role: HaRole,
-    times: ElectionTimes,
+    pub(super) role: HaRole,
+    pub(super) times: ElectionTimes,
+    /// The index of the handover to the elected replica.
+    pub(super) handover: Option<usize>,
+    /// The handovers whose gaps the sender may fill.
+    pub(super) deposed_by: HandoverIndexes,
 }
 
 /// A sample that a series may take.
@@ -41,19 +47,22 @@ impl HaSender {
     /// Returns `None` if the election alone decides about all samples.
     pub(super) fn of(state: &Replicated, twin: Twin<'_>, replica: u64, role: HaRole) -> Option<Self> {
         let times = state.elections.times(twin.cluster).filter(|_| state.rules_version >= RulesVersion::V5)?;
+        let handover = state.handovers.latest(twin.cluster);
+        let deposed_by =
+            if role == HaRole::Claiming { HandoverIndexes::default() } else { state.handovers.deposing(twin.cluster, replica) };
         let is_examined = match role {
-            HaRole::Elected => times.failover_ms.is_some() || !state.kept.is_empty(),
-            HaRole::Standby => state.kept.has_owner(replica),
+            HaRole::Elected => times.failover_ms.is_some() || !state.kept.is_empty() || handover.is_some(),
+            HaRole::Standby => state.kept.has_owner(replica) || deposed_by[0].is_some(),
             HaRole::Claiming => state.kept.is_enabled(),
         };
-        is_examined.then_some(Self { replica, role, times })
+        is_examined.then_some(Self { replica, role, times, handover, deposed_by })
     }
 
     /// Whether a sample conflicts with the `newest` of its series, which another replica has sent.
     ///
     /// A timestamp is the start of a scrape, and a slow scrape reads its values up to one interval later. A later sample can thus have
     /// an earlier value. The series keeps only a hash of a histogram, so those cannot be compared.
-    fn conflicts(&self, newest: Newest, sample: OfferedSample) -> bool {
+    pub(super) fn conflicts(&self, newest: Newest, sample: OfferedSample) -> bool {
         let Some((newest_ms, newest_content)) = newest else { return false };
         let may_fall = match (newest_content, sample.content) {
             (Some(Content::Float(stored)), Content::Float(offered)) => f64::from_bits(offered) < f64::from_bits(stored),
@@ -78,18 +87,29 @@ impl Writer<'_> {
             slot.and_then(|slot| head.series(slot))
                 .is_some_and(|series| state.kept.owner(series.sid, sender.replica) == SeriesOwner::Sender)
         };
-        self.takes_rows() || self.ha.is_some_and(is_own)
+        self.takes_rows() || self.ha.is_some_and(|sender| sender.deposed_by[0].is_some() || is_own(sender))
     }
 
     /// Counts a sample of an existing series as deduplicated if another replica covers its time, and returns whether it did.
     #[inline]
-    pub(super) fn deduplicates(&mut self, state: &Replicated, head: &Head, slot: u32, sample: OfferedSample) -> bool {
-        let Some(sender) = &self.ha else { return false };
-        let (Some(series), Some(line)) = (head.series(slot), head.line(slot)) else { return false };
+    pub(super) fn deduplicates(&mut self, state: &Replicated, head: &Head, slot: u32, sample: OfferedSample) -> Result<bool, Fault> {
+        let Some(sender) = self.ha else { return Ok(false) };
+        self.gap_change = None;
+        let (Some(series), Some(line)) = (head.series(slot), head.line(slot)) else { return Ok(false) };
         // Replicas need not agree on a sample of a day that retention has dropped.
-        let newest = || known_newest(state, line).filter(|(newest_ms, _)| *newest_ms >= state.dropped_before_ms);
+        let newest = known_newest(state, line).filter(|(newest_ms, _)| *newest_ms >= state.dropped_before_ms);
         let t = sample.timestamp_ms;
-        let is_covered = match (state.kept.owner(series.sid, sender.replica), sender.role) {
+        let owner = state.kept.owner(series.sid, sender.replica);
+        let offer = SeriesOffer { head, slot, sid: series.sid, placement: series.placement, newest, sample };
+        if sender.handover.is_some() && owner != SeriesOwner::Sender {
+            if owner == SeriesOwner::Elected && self.takes_backlog(state, sender, offer)? {
+                return Ok(false);
+            }
+            if self.meets_backlog(state, sender, offer)? {
+                return Ok(self.count_deduplicated(true, sample.content));
+            }
+        }
+        let is_covered = match (owner, sender.role) {
             // The series is about to move, and its next shard may take another replica.
             (_, HaRole::Standby | HaRole::Claiming)
                 if self.is_elsewhere(state, series.placement, t.saturating_add(sender.times.scrape_ms)) =>
@@ -97,23 +117,25 @@ impl Writer<'_> {
                 true
             }
             (SeriesOwner::Sender, _) => false,
-            (SeriesOwner::Other, HaRole::Elected) => sender.conflicts(newest(), sample),
+            (SeriesOwner::Other, HaRole::Elected) => sender.conflicts(newest, sample),
             (SeriesOwner::Elected, HaRole::Elected) => sender.times.failover_near(t).is_some_and(|failover_ms| {
                 // A later newest sample is the sender's own, and its value may fall.
-                let newest = newest().map(|(newest_ms, content)| (newest_ms, content.filter(|_| newest_ms <= failover_ms)));
+                let newest = newest.map(|(newest_ms, content)| (newest_ms, content.filter(|_| newest_ms <= failover_ms)));
                 sender.conflicts(newest, sample) || self.is_covered_elsewhere(state, series.placement, t)
             }),
+            (_, HaRole::Standby) => true,
             // Another replica may have written the series since the leader looked.
-            (_, HaRole::Standby | HaRole::Claiming) => {
-                newest().is_some_and(|(newest_ms, _)| t < newest_ms.saturating_add(sender.times.timeout_ms))
-            }
+            (_, HaRole::Claiming) => newest.is_some_and(|(newest_ms, _)| t < newest_ms.saturating_add(sender.times.timeout_ms)),
         };
-        self.count_deduplicated(is_covered, sample.content)
+        Ok(self.count_deduplicated(is_covered, sample.content))
     }
 
     /// As [`Writer::deduplicates`], for a series that the shard never had.
     pub(super) fn deduplicates_first(&mut self, state: &Replicated, placement: u64, sample: OfferedSample) -> bool {
-        self.count_deduplicated(self.is_covered_elsewhere(state, placement, sample.timestamp_ms), sample.content)
+        let Some(sender) = self.ha else { return false };
+        let t = sample.timestamp_ms;
+        let is_covered = !self.may_begin_series(state, sender, placement, t) || self.is_covered_elsewhere(state, placement, t);
+        self.count_deduplicated(is_covered, sample.content)
     }
 
     /// Whether a failover coincides with a resharding, so that the newest sample of the previous replica may be in another shard.
@@ -124,7 +146,7 @@ impl Writer<'_> {
         sender.times.failover_near(t).is_some_and(|failover_ms| is_elsewhere(failover_ms) || is_elsewhere(scrape_before_ms))
     }
 
-    fn is_elsewhere(&self, state: &Replicated, placement: u64, t: Timestamp) -> bool {
+    pub(super) fn is_elsewhere(&self, state: &Replicated, placement: u64, t: Timestamp) -> bool {
         state.map.has_changed && !places(&state.map.generations, self.shard.id, placement, t)
     }
 
@@ -139,14 +161,21 @@ impl Writer<'_> {
     pub(super) fn changes_replica(&self, state: &Replicated, head: &Head, slot: u32, before_ms: Timestamp) -> bool {
         let Some(sender) = &self.ha else { return false };
         Some(before_ms) <= sender.times.failover_ms
+            || sender.precedes_handover(state, before_ms)
             || head.series(slot).is_some_and(|series| state.kept.owner(series.sid, sender.replica) == SeriesOwner::Other)
     }
 
-    /// Hands a series to the sender, after it has taken a sample.
+    /// Updates the gap and the owner of a series, after it has taken a sample.
     #[inline]
-    pub(super) fn note_owner(&self, state: &mut Replicated, head: &Head, slot: u32) {
+    pub(super) fn note_owner(&mut self, state: &mut Replicated, head: &Head, slot: u32) {
         let Some(sender) = &self.ha else { return };
         let Some(series) = head.series(slot) else { return };
+        if let Some(change) = self.gap_change.take() {
+            change.apply(state, series.sid);
+            if change.is_backlog {
+                return;
+            }
+        }
         match (state.kept.owner(series.sid, sender.replica), sender.role) {
             (SeriesOwner::Sender, _) | (SeriesOwner::Elected, HaRole::Elected) => {}
             (SeriesOwner::Other, HaRole::Elected) => Arc::make_mut(&mut state.kept).release(series.sid),

@@ -1,10 +1,10 @@
 //! Passes the election of an HA cluster from one shard to another, so that a resharding changes no replica.
 //!
 //! ```text
-//! election: replica | heard_ms i64 | interval | coverage
+//! election: replica | heard_ms i64 | interval | coverage | tenure?      (the last only from version 6 of the write rules on)
 //! ```
 
-use super::{CLUSTERS_MAX, Coverage, Elections, Followed, ScrapeInterval};
+use super::{CLUSTERS_MAX, Coverage, Elections, Followed, ScrapeInterval, Tenure};
 use crate::error::Corruption;
 use crate::wire::{Reader, put_bytes};
 use model::Timestamp;
@@ -21,20 +21,24 @@ impl InheritedElection {
         let heard_ms = i64::from_le_bytes(r.array()?);
         let interval = ScrapeInterval::read(&mut r)?;
         let coverage = Coverage::read(&mut r)?;
+        let tenure = if r.rest().is_empty() { Tenure::default() } else { Tenure::read(&mut r)? };
         r.end()?;
-        Ok(Self(Followed { replica, heard_ms, interval, coverage }))
+        Ok(Self(Followed { replica, heard_ms, interval, coverage, tenure }))
     }
 }
 
 impl Elections {
     /// Encodes the election of `cluster` for another shard.
     pub(crate) fn export(&self, cluster: &str) -> Option<Vec<u8>> {
-        let Followed { replica, heard_ms, interval, coverage } = self.clusters.get(cluster)?;
+        let Followed { replica, heard_ms, interval, coverage, tenure } = self.clusters.get(cluster)?;
         let mut out = Vec::new();
         put_bytes(&mut out, replica.as_bytes());
         out.extend_from_slice(&heard_ms.to_le_bytes());
         interval.write(&mut out);
         coverage.write(&mut out);
+        if *tenure != Tenure::default() {
+            tenure.write(&mut out);
+        }
         Some(out)
     }
 
@@ -56,7 +60,10 @@ impl Elections {
             return;
         };
         if own.replica == other.replica {
-            own.heard_ms = own.heard_ms.max(other.heard_ms);
+            if other.heard_ms > own.heard_ms {
+                own.heard_ms = other.heard_ms;
+                own.tenure = Tenure { began_ms: own.tenure.began_ms, ..other.tenure };
+            }
         } else if own.is_silent(now_ms, self.failover) {
             // The replica that loses may have written samples in either shard.
             if other.heard_ms > own.heard_ms {
@@ -67,6 +74,7 @@ impl Elections {
             return;
         }
         own.coverage.merge(other.coverage);
+        own.tenure.began_ms = own.tenure.began_ms.max(other.tenure.began_ms);
         if own.interval.estimate_ms().is_none() {
             own.interval = other.interval;
         }

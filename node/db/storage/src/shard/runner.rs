@@ -270,6 +270,10 @@ impl Runner {
             let is_scrape = part.is_scrape && self.local.shard.rules_version() >= RulesVersion::V3;
             let origin = part.twin.as_deref().map_or(if is_scrape { Origin::Scrape } else { Origin::RemoteWrite }, Twin::origin);
             let input = PartInput { batch_id: part.batch_id, generation: part.generation, origin, rows: &part.rows };
+            if self.local.shard.postpones(now_ms, input) {
+                reply.send(Outcome::Unavailable("the elected HA replica has not returned from an outage yet".to_owned()));
+                continue;
+            }
             match builder.add_part_with(&self.local.shard, input, &continuing, |new| self.admit(new, now_ms, &mut new_series)) {
                 Ok(()) => replies.push(reply),
                 Err(PartError::NeedsLabels) => {

@@ -53,6 +53,9 @@ impl Runner {
             return Some(entry);
         }
         let now = self.stamp(term).ok()?;
+        if shard.wants_tick(now) {
+            return Some(tsdb::entry::tick(now));
+        }
         if let Some(entry) = self.due_expiry(now) {
             return Some(entry);
         }

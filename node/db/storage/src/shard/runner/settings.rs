@@ -4,7 +4,7 @@ use bytes::Bytes;
 use meta::ingest::FailoverTimeout;
 use meta::quotas::IMPORTED_SERIES_PER_DAY_DEFAULT;
 use meta::state::{self, WorkspaceRecord};
-use meta::{LEVEL_WRITE_RULES_V2, LEVEL_WRITE_RULES_V3, LEVEL_WRITE_RULES_V4, LEVEL_WRITE_RULES_V5};
+use meta::{LEVEL_WRITE_RULES_V2, LEVEL_WRITE_RULES_V3, LEVEL_WRITE_RULES_V4, LEVEL_WRITE_RULES_V5, LEVEL_WRITE_RULES_V6};
 use tsdb::Shard;
 use tsdb::entry::{self, Budget, Limits, RulesVersion};
 use tsdb::forward::{ForwardEntry, Start};
@@ -20,6 +20,7 @@ pub(super) fn due(shard: &Shard, workspace: &WorkspaceRecord, level: u32) -> Opt
         return None;
     }
     let rules_version = match level {
+        LEVEL_WRITE_RULES_V6.. => RulesVersion::V6,
         LEVEL_WRITE_RULES_V5.. => RulesVersion::V5,
         LEVEL_WRITE_RULES_V4.. => RulesVersion::V4,
         LEVEL_WRITE_RULES_V3.. => RulesVersion::V3,

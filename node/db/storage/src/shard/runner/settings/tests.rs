@@ -58,6 +58,7 @@ fn c1_new_entries_wait_for_the_feature_level_and_outdated_metadata_reverts_nothi
     state.apply(MetaCommand::Serve { id: "w".to_owned(), command, token: None, now_ms: 1 });
     assert_eq!(catch_up(&shard, &state, LEVEL_WRITE_RULES_V5), [SET_LIMITS, SET_KEEP_UNMATCHED]);
     assert!(catch_up(&shard, &outdated, LEVEL_WRITE_RULES_V5).is_empty() && shard.ha_keeps_unmatched());
+    assert_eq!((catch_up(&shard, &state, LEVEL_WRITE_RULES_V6), shard.rules_version()), (vec![ENABLE_VERSION], RulesVersion::V6));
 }
 
 #[test]

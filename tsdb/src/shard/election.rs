@@ -1,0 +1,82 @@
+//! Applies the parts and entries that can change the elected HA replica (`invariants.md` C10).
+
+use super::Shard;
+use crate::entry::{EntryPart, InheritElections, RulesVersion, Twin};
+use crate::error::Corruption;
+use crate::import::HaReplica;
+use crate::metrics;
+use crate::state::{Heard, Replicated};
+use model::Timestamp;
+
+impl Shard {
+    /// Whether the leader must propose [`tick`](crate::entry::tick), so that the time up to `now_ms` counts as the silence of an HA replica.
+    #[must_use]
+    pub fn wants_tick(&self, now_ms: Timestamp) -> bool {
+        self.rules_version() >= RulesVersion::V6 && self.told.wants_tick(now_ms)
+    }
+
+    /// Whether the sender is a standby that would have been elected by `now_ms` without an outage.
+    pub(crate) fn is_awaiting_elected(&self, now_ms: Timestamp, twin: Twin<'_>) -> bool {
+        self.told.is_awaiting_elected(now_ms, twin) && self.rules_version() >= RulesVersion::V6
+    }
+
+    /// Whether apply needs the rows of a standby, because they may fill the gaps of a failover or overtake the elected replica.
+    pub(crate) fn needs_standby_rows(&self, now_ms: Timestamp, cluster: &str, oldest_ms: Timestamp, newest_ms: Timestamp) -> bool {
+        self.told.election_times(cluster).is_some_and(|times| Some(oldest_ms) < times.began_ms || times.is_overtaken(now_ms, newest_ms))
+    }
+
+    /// Returns whether the sender of a part is the elected replica, or becomes it.
+    pub(super) fn hear(&self, state: &mut Replicated, twin: Twin<'_>, part: &EntryPart<'_>) -> Result<bool, Corruption> {
+        let now_ms = state.time_ms;
+        let rival = elected(state, twin.cluster).filter(|elected| *elected != HaReplica::id(twin.replica, state.map.placement_key));
+        let newest_ms = if rival.is_some() && part.left_out.is_none() { newest_in(part, state.accepted_until_ms())? } else { None };
+        let mut heard = state.elections.hear(now_ms, twin);
+        let overtakes = |newest_ms| state.elections.times(twin.cluster).is_some_and(|times| times.is_overtaken(now_ms, newest_ms));
+        if heard == Heard::PassedOver && newest_ms.is_some_and(overtakes) {
+            heard = state.elections.replace(now_ms, twin);
+        }
+        if heard == Heard::Elected {
+            metrics::count_election(self.store().identity().workspace.as_str());
+            if rival.is_some() {
+                // After a restart, entry time can be behind the samples.
+                hand_over(state, twin.cluster, rival, now_ms.max(newest_ms.unwrap_or(now_ms)));
+            }
+        }
+        self.told.elections(state, twin.cluster);
+        Ok(heard != Heard::PassedOver)
+    }
+
+    pub(super) fn inherit_elections(&self, state: &mut Replicated, entry: InheritElections<'_>) {
+        let InheritElections { time_ms, cluster, elections } = entry;
+        let now_ms = time_ms.max(state.time_ms);
+        let before = elected(state, cluster);
+        elections.into_iter().for_each(|election| state.elections.inherit(now_ms, cluster, election));
+        if elected(state, cluster) != before {
+            let began_ms = state.elections.times(cluster).and_then(|times| times.began_ms);
+            if let Some(until_ms) = before.map(|_| now_ms).or(began_ms) {
+                hand_over(state, cluster, before, until_ms);
+            }
+        }
+        self.told.elections(state, cluster);
+    }
+}
+
+/// The hash of the elected replica, from version 6 of the write rules on.
+fn elected(state: &Replicated, cluster: &str) -> Option<u64> {
+    let replica = state.elections.elected_replica(cluster).filter(|_| state.rules_version >= RulesVersion::V6)?;
+    Some(HaReplica::id(replica, state.map.placement_key))
+}
+
+fn hand_over(state: &mut Replicated, cluster: &str, deposed: Option<u64>, until_ms: Timestamp) {
+    state.elections.begin_tenure(cluster, until_ms);
+    // The samples that the deposed replica has appended are all before this time.
+    let began_ms = state.elections.times(cluster).and_then(|times| times.began_ms);
+    state.handovers.open(cluster, deposed, began_ms.unwrap_or(until_ms));
+}
+
+/// The newest sample of a part that is not after `until_ms`.
+fn newest_in(part: &EntryPart<'_>, until_ms: Timestamp) -> Result<Option<Timestamp>, Corruption> {
+    let mut newest_ms = None;
+    part.rows.for_each_timestamp(|t| newest_ms = newest_ms.max((t <= until_ms).then_some(t)))?;
+    Ok(newest_ms)
+}
