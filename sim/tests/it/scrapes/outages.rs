@@ -1,7 +1,7 @@
 //! A node without a majority spools its scrapes, and writes them afterwards.
 
 use super::{Link, TARGETS, Targets, assert_never_down, slots, wait_for_slots};
-use crate::support::{TIMEOUT, control_leader, value};
+use crate::support::{TIMEOUT, call, control_leader, value};
 use sim::scenario::{self, Node};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -99,6 +99,24 @@ fn i31_the_spool_survives_a_power_loss_that_tears_its_end() {
         let up = wait_for_slots(two, TARGETS, cluster.now_ms()).await;
         assert_eq!(targets.gaps(&up).into_iter().find(|slot_ms| durable.contains(slot_ms)), None);
         assert_eq!(one.metric(DROPPED).await, Some(7.0), "the samples of one scrape");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_spool_that_drains_slowly_delays_newer_scrapes_by_two_minutes() {
+    scenario::run(async |cluster| {
+        let (_targets, [one, two, three]) = Targets::start(cluster, 5_000, &[]).await;
+        // The targets have 12.6 samples a second.
+        call(one, "PUT", "/workspaces/default/limits", r#"{"ingestion_rate": 14}"#).await.assert_status(200);
+        two.kill();
+        three.kill();
+        cluster.sleep(6 * OUTAGE).await;
+        futures::future::join(two.restart(), three.restart()).await;
+        let ready_ms = cluster.now_ms();
+        cluster.sleep(Duration::from_secs(120)).await;
+        wait_for_slots(one, TARGETS, cluster.now_ms()).await;
+        assert!(cluster.now_ms() < ready_ms + 150_000 && !files(one).is_empty(), "{} ms", cluster.now_ms() - ready_ms);
     });
 }
 
