@@ -10,6 +10,7 @@
 //! | `recording` | the samples of a recording rule |
 //! | `expand` | the labels and annotations of alerts |
 //! | `state` | the alerts of a rule, and changes to them |
+//! | `late` | what Alertmanager is told about alerts that fire late |
 //! | `transition` | the evaluation of an alerting rule; `ALERTS` and `ALERTS_FOR_STATE` |
 
 mod emit;
@@ -17,6 +18,7 @@ mod error;
 mod expand;
 mod file;
 mod group;
+mod late;
 mod recording;
 mod state;
 #[cfg(test)]
@@ -27,8 +29,9 @@ pub use emit::{file_to_yaml, group_to_yaml, namespaces_to_yaml};
 pub use error::{Cause, EvalError, FileError, FileErrors, RulePosition};
 pub use file::{CheckExpr, RuleFile, parse_file, parse_group};
 pub use group::{MimirFields, Rule, RuleGroup, RuleKind, slot_at, slot_offset_ms};
+pub use late::{FiringPeriod, LATE_SLOT_MS, LateNotice, SlotTiming};
 pub use state::{Alert, AlertState, Change, Lifecycle, RuleState, Transition};
-pub use transition::{Evaluation, Outcome, RESOLVED_RETENTION_MS};
+pub use transition::{Evaluation, Outcome, RESOLVED_RETENTION_MS, Treatment};
 
 use model::{FloatHistogram, Labels};
 use std::sync::Arc;

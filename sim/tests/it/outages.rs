@@ -1,48 +1,65 @@
-//! Rules through outages, compared with a reference that has every sample on time.
+//! Rules through outages, compared with an ideal server and with a plain Prometheus that has the same outages.
 
+mod bounds;
 mod check;
 mod gaps;
 mod reference;
+mod restarts;
 mod sources;
 
 use crate::reshard::reshard;
 use crate::support::{NO_USAGE_TRACKING, TIMEOUT, call, data, status};
 use check::{Notifications, Run};
 use futures::future::{join_all, select};
-use meta::{LEVEL, LEVEL_OUTAGES};
+use meta::{LEVEL, LEVEL_WAITING_ALERTS};
 use sim::random::Random;
 use sim::scenario::{self, Cluster, Node};
-use sources::{Sender, Signal};
+use sources::{AGENTS, COUNTER, FAULT, Sender, Signal};
 use std::cell::RefCell;
 use std::ops::Range;
 use std::pin::pin;
 use std::time::Duration;
 
-const LOOKBACK_MS: i64 = 30_000;
-/// An alert that stays true is notified this long after the recovery at the latest: the wait for a dead sender, and the window, the
-/// `for` and the offset of the rules.
-const NOTIFIED_WITHIN_MS: i64 = 200_000;
-/// Each alert is its own group and waits for nothing, so the reference notifies exactly when an alert fires or resolves.
+const LOOKBACK_MS: i64 = 80_000;
+const DEFAULT_INTERVAL_MS: i64 = 30_000;
+/// A run goes on for this long after its last outage, so that all waits and late notifications end.
+const AFTERMATH_MS: i64 = 180_000;
+/// Each alert is its own group and waits for nothing, so a reference notifies exactly when an alert fires or resolves.
 const ALERTMANAGER: &str = "route: {receiver: hook, group_by: ['...'], group_wait: 0s, group_interval: 1s}
 receivers: [{name: hook, webhook_configs: [{url: 'http://webhook.invalid/'}]}]";
-const JOBS: [&str; 4] = ["prometheus", "vmagent", "mortal", sources::SCRAPED_JOB];
 
 /// The offset covers the lag of senders in steady state and in a failover.
 fn rules() -> String {
     let group = |name: &str, rules: &str| format!("- {{name: {name}, interval: 10s, query_offset: 15s, rules: [{rules}]}}\n");
-    let of_job = |job: &str| {
-        let rules = r#"{record: "JOB:rate", expr: 'rate(requests_total{job="JOB"}[30s])'},
-            {record: "JOB:samples", expr: 'count_over_time(level{job="JOB"}[30s])'},
-            {record: "JOB:high", expr: 'level{job="JOB"} > 0'},
-            {alert: Absent, expr: 'absent(up{job="JOB"})', for: 20s},
-            {alert: Busy, expr: 'JOB:rate > 8'},
-            {alert: High, expr: 'JOB:high', for: 20s}"#;
-        group(job, &rules.replace("JOB", job))
+    let of_source = |name: &str, matchers: &str| {
+        let rules = r#"{record: "NAME:rate", expr: 'rate(COUNTER{MATCHERS}[40s])'},
+            {record: "NAME:samples", expr: 'count_over_time(FAULT{MATCHERS}[40s])'},
+            {record: "NAME:faulty", expr: 'FAULT{MATCHERS} > 0'},
+            {alert: NAME_absent, expr: 'absent(up{MATCHERS})', for: 20s},
+            {alert: NAME_faulty, expr: 'NAME:faulty', for: 20s}"#;
+        group(name, &rules.replace("NAME", name).replace("MATCHERS", matchers))
     };
-    let total = group("total", r#"{record: "total:rate", expr: 'sum(rate(requests_total[30s]))'}"#);
-    let derived =
-        group("derived", "{alert: NoRate, expr: 'absent(vmagent:rate)', for: 20s}, {alert: Served, expr: 'total:rate > 25', for: 10s}");
-    format!("groups:\n{}{total}{derived}", JOBS.map(of_job).concat())
+    let agents = ["prometheus", "vmagent", "mortal"].map(|name| of_source(name, &format!(r#"job="AGENTS", instance="{name}""#))).concat();
+    let shared = r#"{alert: Fault, expr: 'FAULT > 0'},
+        {record: "agents:rate", expr: 'sum(rate(COUNTER{job="AGENTS"}[40s]))'},
+        {alert: LongFault, expr: 'FAULT{job!="batch"} > 0', for: 30s},
+        {alert: RecentFault, expr: 'max_over_time(FAULT{job!="batch"}[1m]) > 0'},
+        {alert: FaultInJob, expr: 'max by (job) (FAULT{job!="batch"}) > 0'},
+        {alert: Busy, expr: 'rate(COUNTER{job="AGENTS"}[40s]) > 8'},
+        {record: "total:rate", expr: 'sum(rate(COUNTER{job=~"AGENTS|scraped"}[40s]))'}"#;
+    let derived = "{alert: NoRate, expr: 'absent(vmagent:rate)', for: 20s}, {alert: Served, expr: 'agents:rate > 15', for: 10s}";
+    let groups = [agents, of_source("scraped", r#"job="scraped""#), group("shared", shared), group("derived", derived)].concat();
+    format!("groups:\n{groups}").replace("AGENTS", AGENTS).replace("COUNTER", COUNTER).replace("FAULT", FAULT)
+}
+
+/// Returns the rule files of kube-prometheus and of the Kubernetes mixin, by namespace.
+#[allow(clippy::disallowed_methods, reason = "the variable names the directory of the test data")]
+fn public_rules() -> Vec<(String, String)> {
+    let folder = std::path::PathBuf::from(std::env::var("FLOTILLA_CONFORMANCE").unwrap()).join("rules");
+    let entries = ["kube-prometheus", "kubernetes-mixin"].into_iter().flat_map(|name| std::fs::read_dir(folder.join(name)).unwrap());
+    let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_file()).collect();
+    paths.sort();
+    paths.iter().map(|path| (path.file_name().unwrap().display().to_string(), std::fs::read_to_string(path).unwrap())).collect()
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +72,7 @@ enum Fault {
 /// A cluster with senders, scrapes and rules.
 struct Site<'c> {
     cluster: &'c Cluster,
-    senders: [Sender; 3],
+    senders: Vec<Sender>,
     /// The nodes to which the load balancer sends.
     serving: RefCell<Vec<Node<'c>>>,
     outages: RefCell<Vec<Range<i64>>>,
@@ -64,6 +81,10 @@ struct Site<'c> {
 impl<'c> Site<'c> {
     async fn sleep(&self, seconds: u64) {
         self.cluster.sleep(Duration::from_secs(seconds)).await;
+    }
+
+    fn kill_sender(&self, instance: &str) {
+        self.senders.iter().filter(|sender| sender.instance == instance).for_each(Sender::die);
     }
 
     /// Nodes that restart afterwards are upgraded.
@@ -99,9 +120,9 @@ impl<'c> Site<'c> {
             if round == resharded_round {
                 reshard(nodes[0], 2).await;
             }
-            let seconds = if round == 0 || random.chance(50) { random.within(40..=130) } else { random.within(1..=20) };
+            let seconds = if random.chance(50) { random.within(40..=130) } else { random.within(1..=20) };
             if random.chance(30) {
-                self.senders[2].die();
+                self.kill_sender("mortal");
             }
             self.fail(&nodes, *random.pick(faults).unwrap(), seconds).await;
             self.sleep(random.within(1..=70)).await;
@@ -109,46 +130,75 @@ impl<'c> Site<'c> {
     }
 }
 
-/// Starts a cluster at a feature level, runs `faults` beside the senders, lets it recover, and compares it with the reference.
-async fn compare<const N: usize>(cluster: &Cluster, level: u32, faults: impl AsyncFnOnce(&Site<'_>, &mut Random)) -> Run {
+/// What a run begins with.
+struct Setup {
+    level: u32,
+    /// The rule files besides those of [`rules`], by namespace.
+    files: Vec<(String, String)>,
+}
+
+impl Default for Setup {
+    fn default() -> Self {
+        Self { level: LEVEL, files: Vec::new() }
+    }
+}
+
+/// Starts a cluster, runs `faults` beside the senders, lets it recover, and compares it with the references.
+async fn compare<const N: usize>(cluster: &Cluster, setup: Setup, faults: impl AsyncFnOnce(&Site<'_>, &mut Random)) -> Run {
+    let Setup { level, mut files } = setup;
+    files.push(("main".to_owned(), rules()));
     let mut random = cluster.random(&format!("outages of {N} nodes"));
-    let files = tempfile::tempdir().unwrap();
-    let file = files.path().join("prometheus.yml");
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("prometheus.yml");
     std::fs::write(&file, sources::SCRAPE_CONFIG).unwrap();
-    // A change that begins and ends between two scrapes cannot be known, so this signal changes once.
-    let scraped = Signal { start_ms: cluster.now_ms(), changes_ms: vec![cluster.now_ms() + random.within(60_000..=200_000) as i64] };
+    let scraped = Signal::new(cluster.now_ms(), &mut random);
     let notifications = Notifications::default();
     let hooks = (scraped.clone(), notifications.clone());
     cluster.on_start(move |node| {
         hooks.0.export_to(node);
         hooks.1.receive_from(node);
     });
-    let flags = [&format!("--scrape.config-file={}", file.display()), &format!("--query.lookback-delta={LOOKBACK_MS}ms")];
+    let flags = [
+        &format!("--scrape.config-file={}", file.display()),
+        &format!("--query.lookback-delta={LOOKBACK_MS}ms"),
+        &format!("--rules.evaluation-interval={DEFAULT_INTERVAL_MS}ms"),
+        NO_USAGE_TRACKING,
+        "--cluster.scale-lead=20s",
+    ];
     cluster.set_initial_level(level);
-    let nodes: [Node<'_>; N] = cluster.start(&[flags[0], flags[1], NO_USAGE_TRACKING, "--cluster.scale-lead=20s"]).await;
+    let nodes: [Node<'_>; N] = cluster.start(&flags).await;
     cluster.eventually("the initial level", TIMEOUT, async || (status(nodes[0]).await["level"] == level).then_some(())).await;
-    let senders = [0, 1, 2].map(|index| Sender::new(JOBS[index], Duration::from_secs([5, 60, 30][index]), cluster.now_ms(), &mut random));
+    let senders = Sender::all(cluster.now_ms(), &mut random);
     let site = Site { cluster, senders, serving: RefCell::new(nodes.to_vec()), outages: RefCell::default() };
     let script = async {
         site.sleep(20).await;
         let definition = alerting::alertmanager::definition::wrap(ALERTMANAGER, &[]);
         call(nodes[0], "POST", "/mimir/api/v1/alerts", &definition).await.assert_status(201);
         let start_ms = cluster.now_ms();
-        call(nodes[0], "PUT", "/config/v1/rules/main", &rules()).await.assert_status(202);
-        site.sleep(40).await;
+        for (namespace, text) in files.iter().rev() {
+            call(nodes[0], "PUT", &format!("/config/v1/rules/{namespace}"), text).await.assert_status(202);
+        }
+        site.sleep(50).await;
         faults(&site, &mut random).await;
         let recovered_ms = site.outages.borrow().last().map_or(0, |outage| outage.end);
-        cluster.sleep(model::time::duration((recovered_ms + NOTIFIED_WITHIN_MS - cluster.now_ms()).max(0) + 1000)).await;
+        cluster.sleep(model::time::duration((recovered_ms + AFTERMATH_MS - cluster.now_ms()).max(30_000))).await;
+        let times = start_ms..cluster.now_ms();
+        let incidents = notifications.get();
         let outages = site.outages.take();
-        let mut samples = scraped.scraped_series(nodes[0], &outages).await;
-        samples.extend(site.senders.iter().flat_map(|sender| sender.series(cluster.now_ms())));
+        let mut inputs = scraped.scraped_inputs(nodes[0], &outages).await;
+        let sent = sources::stored(nodes[0], "{job!='scraped', instance!='', alertname=''}").await;
+        inputs.extend(site.senders.iter().flat_map(|sender| sender.inputs(&sent, times.end)));
         let recorded = sources::stored(nodes[0], "{__name__=~'.+:.+'}").await;
-        let reference = reference::evaluate(&rules(), samples, start_ms..cluster.now_ms());
-        Run { reference, recorded, notifications: notifications.take(), outages, end_ms: cluster.now_ms() }
+        let parse = |text: &str| alerting::rules::parse_file(text.as_bytes(), &|_| Ok(())).unwrap().groups;
+        let rules = files.iter().map(|(namespace, text)| (namespace.clone(), parse(text))).collect();
+        Run { rules, inputs, outages, times, recorded, incidents, is_upgraded: level == LEVEL || N == 1 }
     };
     let sending = join_all(site.senders.iter().map(|sender| sender.run(&site)));
     let futures::future::Either::Left((run, _)) = select(Box::pin(script), pin!(sending)).await else { panic!("all senders have died") };
     run.check();
+    let groups = call(nodes[0], "GET", "/api/v1/rules", "").await.assert_status(200).json()["data"]["groups"].take();
+    let mut listed = groups.as_array().unwrap().iter().flat_map(|group| group["rules"].as_array().unwrap().iter().chain([group]));
+    assert_eq!(listed.find(|item| !item["waiting"].is_null() || !item["skipped"].is_null()), None);
     run
 }
 
@@ -160,15 +210,20 @@ fn rules_wait_for_the_backlog_of_a_long_outage_and_say_so() {
             site.fail(&[node], Fault::Stop, 720).await;
             site.serving.take();
             site.sleep(8).await;
-            let groups = data(node, "/api/v1/rules?rule_group[]=vmagent").await;
+            let group = data(node, "/api/v1/rules?rule_group[]=vmagent").await["groups"][0].take();
             let problems = status(node).await["problems"].to_string();
+            let waiting = node.metric(r#"flotilla_rules_waiting{workspace="default"}"#).await;
             site.serving.replace(vec![node]);
-            assert!(groups["groups"][0]["waiting"].as_str().is_some_and(|text| text.contains("job=\"vmagent\"")), "{groups}");
+            for item in [&group, &group["rules"][0]] {
+                assert!(item["waiting"].as_str().is_some_and(|text| text.contains("instance=\"vmagent\"")), "{group}");
+            }
             assert!(problems.contains("rules_waiting") && !problems.contains("rules_failing"), "{problems}");
+            assert!(waiting > Some(10.0), "{waiting:?}");
         };
-        let run = compare::<1>(cluster, LEVEL, faults).await;
-        run.assert_complete("vmagent:rate", run.outages[0].end - 450_000);
-        assert_eq!(status(cluster.nodes()[0]).await["verdict"], "healthy");
+        compare::<1>(cluster, Setup::default(), faults).await;
+        let node = cluster.nodes()[0];
+        assert_eq!(status(node).await["verdict"], "healthy");
+        assert_eq!(node.metric(r#"flotilla_rules_waiting{workspace="default"}"#).await, Some(0.0));
     });
 }
 
@@ -176,12 +231,11 @@ fn rules_wait_for_the_backlog_of_a_long_outage_and_say_so() {
 fn a_sender_that_dies_in_an_outage_pages_and_costs_the_others_no_slot() {
     scenario::run(async |cluster| {
         let faults = async |site: &Site<'_>, _: &mut Random| {
-            site.senders[2].die();
+            site.kill_sender("mortal");
             site.fail(&site.cluster.nodes(), Fault::Kill, 100).await;
         };
-        let run = compare::<1>(cluster, LEVEL, faults).await;
-        assert!(run.notifications.keys().any(|alert| alert.contains("Absent") && alert.contains("mortal")));
-        run.assert_complete("prometheus:rate", run.outages[0].start);
+        let run = compare::<1>(cluster, Setup::default(), faults).await;
+        assert!(run.incidents.0.keys().any(|alert| alert.get("alertname") == Some("mortal_absent")));
     });
 }
 
@@ -190,21 +244,21 @@ fn a_rolling_restart_does_not_move_the_end_of_a_wait() {
     scenario::run(async |cluster| {
         let faults = async |site: &Site<'_>, _: &mut Random| {
             let nodes = site.cluster.nodes();
-            let latest_end = async || {
+            let end = async || {
                 let answer = call(nodes[0], "GET", "/api/v1/rules?rule_group[]=mortal", "").await.text;
-                Some(answer.split_once(", or by ")?.1.split_once(" if a backlog")?.0.to_owned())
+                Some(answer.split_once(" ends by ")?.1.split_once(" if its")?.0.to_owned())
             };
-            site.senders[2].die();
+            site.kill_sender("mortal");
             site.fail(&nodes[1..], Fault::Kill, 60).await;
             site.sleep(20).await;
-            let announced = site.cluster.eventually("the group waits", TIMEOUT, latest_end).await;
+            let announced = site.cluster.eventually("the group waits", TIMEOUT, end).await;
             for node in &nodes {
                 site.fail(&[*node], Fault::Stop, 1).await;
                 site.sleep(5).await;
             }
-            assert_eq!(site.cluster.eventually("the group still waits", TIMEOUT, latest_end).await, announced);
+            assert_eq!(site.cluster.eventually("the group still waits", TIMEOUT, end).await, announced);
         };
-        compare::<3>(cluster, LEVEL, faults).await;
+        compare::<3>(cluster, Setup::default(), faults).await;
     });
 }
 
@@ -212,7 +266,7 @@ fn a_rolling_restart_does_not_move_the_end_of_a_wait() {
 fn a_failover_does_not_wait_for_a_dead_sender() {
     scenario::run(async |cluster| {
         let faults = async |site: &Site<'_>, _: &mut Random| {
-            site.senders[2].die();
+            site.kill_sender("mortal");
             let leader = crate::support::control_leader(site.cluster.nodes()[0]).await;
             site.fail(&[leader], Fault::Kill, 10).await;
             for _ in 0..25 {
@@ -220,9 +274,9 @@ fn a_failover_does_not_wait_for_a_dead_sender() {
                 assert!(!groups.contains("waiting") && !groups.contains("skipped"), "{groups}");
                 site.sleep(1).await;
             }
+            site.sleep(60).await;
         };
-        let run = compare::<3>(cluster, LEVEL, faults).await;
-        run.assert_complete("total:rate", run.end_ms - 60_000);
+        compare::<3>(cluster, Setup::default(), faults).await;
     });
 }
 
@@ -230,24 +284,29 @@ fn a_failover_does_not_wait_for_a_dead_sender() {
 fn the_upgrade_of_a_single_node_costs_no_slot() {
     scenario::run(async |cluster| {
         let faults = async |site: &Site<'_>, _: &mut Random| site.fail(&site.cluster.nodes(), Fault::Stop, 70).await;
-        let run = compare::<1>(cluster, LEVEL_OUTAGES - 1, faults).await;
-        run.assert_complete("prometheus:rate", run.outages[0].start);
+        compare::<1>(cluster, Setup { level: LEVEL_WAITING_ALERTS - 1, ..Setup::default() }, faults).await;
         assert_eq!(status(cluster.nodes()[0]).await["level"], LEVEL);
     });
 }
 
-/// Half of the seeds begin before an upgrade, which their restarts carry out partly or completely.
-async fn compare_generated<const N: usize>(cluster: &Cluster) {
-    let level = if cluster.random("level").chance(50) { LEVEL_OUTAGES - 1 } else { LEVEL };
-    compare::<N>(cluster, level, async |site, random| site.fail_at_random(random).await).await;
+/// A fifth of the seeds begin before an upgrade, which their restarts carry out partly or completely.
+async fn compare_generated<const N: usize>(cluster: &Cluster, files: Vec<(String, String)>) {
+    let level = if cluster.random("level").chance(20) { LEVEL_WAITING_ALERTS - 1 } else { LEVEL };
+    compare::<N>(cluster, Setup { level, files }, async |site, random| site.fail_at_random(random).await).await;
 }
 
 #[test]
-fn generated_outages_of_one_node_cause_nothing_that_the_reference_lacks() {
-    scenario::run(compare_generated::<1>);
+fn generated_outages_of_one_node_page_no_worse_than_prometheus() {
+    scenario::run(async |cluster| compare_generated::<1>(cluster, Vec::new()).await);
 }
 
 #[test]
-fn generated_outages_of_three_nodes_cause_nothing_that_the_reference_lacks() {
-    scenario::run(compare_generated::<3>);
+fn generated_outages_of_three_nodes_page_no_worse_than_prometheus() {
+    scenario::run(async |cluster| compare_generated::<3>(cluster, Vec::new()).await);
+}
+
+#[test]
+#[ignore = "needs FLOTILLA_CONFORMANCE"]
+fn generated_outages_with_public_rule_files_page_no_worse_than_prometheus() {
+    scenario::run(async |cluster| compare_generated::<1>(cluster, public_rules()).await);
 }

@@ -10,6 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The longest extension that is kept in memory, and the least time that a new leader waits before an alert times out.
 const EXTENSION_MS_MAX: i64 = 120_000;
+/// Long enough for the flush that is added for a late alert.
+const LATE_EXTENSION_MS: i64 = 15_000;
 /// An extension is committed this long before the stored end time.
 const LEAD_MS: i64 = 15_000;
 
@@ -88,4 +90,14 @@ pub fn prolongation(state: &State, now_ms: Timestamp, resolve_timeout_ms: i64) -
     let until_ms = now_ms.saturating_add(resolve_timeout_ms.max(EXTENSION_MS_MAX));
     let mut open = state.alerts().values().filter(|stored| stored.is_open && stored.alert.expiry != Expiry::Rule);
     open.any(|stored| stored.alert.ends_at_ms < until_ms).then_some(Command::ProlongAlerts { revision: state.alerts_revision(), until_ms })
+}
+
+/// Returns the extensions with which a new leader shows the late alerts again that its predecessor may not have notified.
+#[must_use]
+pub fn late_extensions(state: &State, now_ms: Timestamp) -> Vec<Extension> {
+    let late = state.alerts().iter().filter(|(_, stored)| stored.is_open && stored.is_late);
+    let extensions = late.map(|(fingerprint, stored)| {
+        (stored, Extension { fingerprint: *fingerprint, revision: stored.revision, ends_at_ms: now_ms + LATE_EXTENSION_MS })
+    });
+    extensions.filter(|(stored, extension)| stored.alert.ends_at_ms < extension.ends_at_ms).map(|(_, extension)| extension).collect()
 }

@@ -78,7 +78,9 @@ pub struct Dispatcher {
     /// The integrations that have a delivery in progress, by group and name.
     busy: BTreeMap<GroupId, BTreeSet<String>>,
     finished: BTreeSet<GroupId>,
-    /// When the next firing alert times out.
+    /// The late alerts that are not routed yet.
+    unannounced: BTreeSet<Fingerprint>,
+    /// When the next firing alert times out, or the next late one is announced.
     next_end_ms: Timestamp,
     next_maintenance_ms: Timestamp,
     started_ms: Timestamp,
@@ -99,6 +101,7 @@ impl Dispatcher {
             timers: BTreeSet::new(),
             busy: BTreeMap::new(),
             finished: BTreeSet::new(),
+            unannounced: BTreeSet::new(),
             next_end_ms: Timestamp::MAX,
             next_maintenance_ms: now_ms + MAINTENANCE_INTERVAL_MS,
             started_ms: now_ms,
@@ -161,15 +164,27 @@ impl Dispatcher {
     fn observe(&mut self, state: &State, now_ms: Timestamp, plan: &mut Plan) {
         self.next_end_ms = Timestamp::MAX;
         let mut changed = Vec::new();
+        let unannounced = std::mem::take(&mut self.unannounced);
+        let mut has_late_ended = false;
         for (fingerprint, stored) in state.alerts() {
             if !stored.alert.is_resolved(now_ms) {
                 self.next_end_ms = self.next_end_ms.min(stored.alert.ends_at_ms);
             } else if stored.is_open {
                 plan.timed_out.push(*fingerprint);
+                has_late_ended |= stored.is_late;
             }
-            if stored.revision > self.revision && !self.memberships.get(fingerprint).is_some_and(|known| known.is_complete) {
+            if stored.is_late && now_ms < stored.received_ms {
+                self.next_end_ms = self.next_end_ms.min(stored.received_ms);
+                self.unannounced.insert(*fingerprint);
+            } else if unannounced.contains(fingerprint)
+                || stored.revision > self.revision && !self.memberships.get(fingerprint).is_some_and(|known| known.is_complete)
+            {
                 changed.push((*fingerprint, stored));
             }
+        }
+        // An incident that was shown after its end may have inhibited current alerts.
+        for (id, group) in self.groups.iter_mut().filter(|(_, group)| has_late_ended && group.has_inhibited_alerts()) {
+            add_flush(&mut self.timers, *id, group, now_ms);
         }
         self.revision = state.alerts_revision();
         // The earliest alert of a group sets its timer.
@@ -181,6 +196,9 @@ impl Dispatcher {
                     let detail = "the limit on notification groups is reached".to_owned();
                     plan.notes.push(Note { kind: Kind::Dropped, subject: Subject::Alert(stored.alert.labels.clone()), detail });
                 }
+            }
+            if stored.is_late && stored.is_open {
+                self.make_up_flushes(stored);
             }
         }
     }
@@ -207,7 +225,10 @@ impl Dispatcher {
             }
             let group = self.groups.entry(id).or_insert_with(|| {
                 let recorded = state.groups().get(&id).map(|record| record.first_flush_ms);
-                let first_flush_ms = recorded.unwrap_or_else(|| route.first_flush_ms(stored.alert.starts_at_ms, stored.received_ms));
+                let first_flush_ms = recorded.unwrap_or_else(|| match stored.is_late {
+                    true => stored.alert.starts_at_ms.saturating_add(route.settings.group_wait_ms).max(stored.received_ms),
+                    false => route.first_flush_ms(stored.alert.starts_at_ms, stored.received_ms),
+                });
                 self.timers.insert((first_flush_ms, id));
                 Group::new(index, GroupName { id, receiver: receiver.name.clone(), labels }, first_flush_ms, &receiver.integrations)
             });
@@ -216,6 +237,17 @@ impl Dispatcher {
             self.subscriptions += subscriptions;
         }
         membership.is_complete
+    }
+
+    /// Flushes the groups of a late alert soon, if it has missed one of their flushes.
+    fn make_up_flushes(&mut self, stored: &StoredAlert) {
+        for index in route::matching(&self.config.routes, &stored.alert.labels) {
+            let route = &self.config.routes[index];
+            let id = route.group_id(&route.group_labels(&stored.alert.labels));
+            if let Some(group) = self.groups.get_mut(&id).filter(|group| group.has_flushed_without(route, stored)) {
+                add_flush(&mut self.timers, id, group, stored.received_ms);
+            }
+        }
     }
 
     fn maintain(&mut self, state: &State, now_ms: Timestamp, garbage: &mut Garbage) {
@@ -266,4 +298,10 @@ impl Dispatcher {
         }
         settled.into_iter().for_each(|fingerprint| self.release(fingerprint, 1, garbage));
     }
+}
+
+fn add_flush(timers: &mut BTreeSet<(Timestamp, GroupId)>, id: GroupId, group: &mut Group, from_ms: Timestamp) {
+    timers.remove(&(group.due_ms(), id));
+    group.add_flush(from_ms);
+    timers.insert((group.due_ms(), id));
 }

@@ -33,6 +33,9 @@ pub struct StoredAlert {
     pub revision: u64,
     /// False once its end is in the history.
     pub is_open: bool,
+    /// Whether a rule has fired it late. It is then not notified before `received_ms`. Written from feature level 12 on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_late: bool,
 }
 
 impl StoredAlert {

@@ -1,5 +1,6 @@
 //! The alerts of one rule, and the changes that replicate them. The JSON form of these types is stored.
 
+use super::LateNotice;
 use model::Labels;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
@@ -29,7 +30,7 @@ impl AlertState {
 }
 
 /// The evaluation times at which an alert changed its state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lifecycle {
     /// When its condition began to hold.
     pub active_at_ms: i64,
@@ -42,6 +43,12 @@ pub struct Lifecycle {
     /// When its condition ended, if `keep_firing_for` made it fire longer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep_firing_since_ms: Option<i64>,
+    /// The slot of the last change, if slots up to it may be evaluated again. Written from feature level 12 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changed_ms: Option<i64>,
+    /// Set if it has fired late. Written from feature level 12 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub late: Option<LateNotice>,
 }
 
 impl Lifecycle {
@@ -168,6 +175,18 @@ impl RuleState {
         self.alerts.get(&key)
     }
 
+    /// Returns the alert with these labels.
+    #[must_use]
+    pub fn find(&self, labels: &Labels) -> Option<&Alert> {
+        self.get(super::group::hash(labels))
+    }
+
+    /// Returns false if the alert with these labels has been changed by the slot `slot_ms` or by a later one.
+    #[must_use]
+    pub fn is_due(&self, labels: &Labels, slot_ms: i64) -> bool {
+        self.find(labels).is_none_or(|alert| alert.lifecycle.changed_ms < Some(slot_ms))
+    }
+
     /// Returns the number of alerts, including resolved ones.
     #[must_use]
     pub fn len(&self) -> usize {
@@ -189,7 +208,9 @@ impl RuleState {
     /// Moves the times of alerts that are after `now_ms` back to it, so that `for` and `keep_firing_for` can elapse.
     pub fn step_back(&mut self, now_ms: i64) {
         for Alert { lifecycle, .. } in self.alerts.values_mut() {
-            let Lifecycle { active_at_ms, fired_at_ms, resolved_at_ms, keep_firing_since_ms } = lifecycle;
+            let Lifecycle { active_at_ms, fired_at_ms, resolved_at_ms, keep_firing_since_ms, changed_ms, late } = lifecycle;
+            *changed_ms = changed_ms.filter(|changed_ms| *changed_ms <= now_ms);
+            *late = late.filter(|late| late.announced_ms <= now_ms);
             let times = [Some(active_at_ms), fired_at_ms.as_mut(), resolved_at_ms.as_mut(), keep_firing_since_ms.as_mut()];
             times.into_iter().flatten().for_each(|time_ms| *time_ms = now_ms.min(*time_ms));
         }

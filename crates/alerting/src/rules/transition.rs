@@ -31,6 +31,17 @@ impl fmt::Debug for Evaluation<'_> {
     }
 }
 
+/// What an evaluation does with one alert.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Treatment {
+    /// It follows the result of the query.
+    Evaluate,
+    /// It follows the result, but is not resolved.
+    Keep,
+    /// It does not change and has no samples. It still counts for the limit.
+    Leave,
+}
+
 /// The result of evaluating an alerting rule.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
@@ -50,6 +61,18 @@ impl RuleState {
     /// Computes what the `result` of the rule's query changes. Takes time linear in the result and the state.
     #[must_use]
     pub fn evaluate(&self, rule: &Rule, result: &[Sample], evaluation: &Evaluation<'_>) -> Outcome {
+        self.evaluate_some(rule, result, evaluation, &|_| Treatment::Evaluate)
+    }
+
+    /// As [`Self::evaluate`], with a treatment for the labels of each alert.
+    #[must_use]
+    pub fn evaluate_some(
+        &self,
+        rule: &Rule,
+        result: &[Sample],
+        evaluation: &Evaluation<'_>,
+        treatment_of: &dyn Fn(&Labels) -> Treatment,
+    ) -> Outcome {
         let mut expander = Expander::new(rule, evaluation);
         let mut present = match expander.expand_all(result) {
             Ok(present) => present,
@@ -58,13 +81,21 @@ impl RuleState {
         let outcome = Outcome { template_failures: expander.failures, ..Outcome::default() };
         let mut step = Step { rule, rule_labels: rule.labels(), time_ms: evaluation.time_ms, active: 0, outcome };
         for (key, alert) in &self.alerts {
+            let treatment = treatment_of(&alert.labels);
             match present.remove(key) {
+                _ if treatment == Treatment::Leave => step.active += usize::from(alert.state() != AlertState::Inactive),
+                None if treatment == Treatment::Keep && alert.state() == AlertState::Firing => {
+                    step.change(*key, alert, Some(alert.lifecycle))
+                }
                 Some(expanded) if alert.state() == AlertState::Inactive => step.start(expanded),
                 Some(expanded) => step.refresh(*key, alert, expanded),
                 None => step.miss(*key, alert),
             }
         }
-        present.into_values().for_each(|expanded| step.start(expanded));
+        present
+            .into_values()
+            .filter(|expanded| treatment_of(&expanded.labels) != Treatment::Leave)
+            .for_each(|expanded| step.start(expanded));
         if evaluation.limit > 0 && step.active as u64 > evaluation.limit {
             return Outcome {
                 changes: self.alerts.keys().map(|key| Change::Remove { key: *key }).collect(),
@@ -103,8 +134,7 @@ struct Step<'a> {
 
 impl Step<'_> {
     fn start(&mut self, Expanded { labels, annotations, value_bits }: Expanded) {
-        let lifecycle =
-            self.hold(Lifecycle { active_at_ms: self.time_ms, fired_at_ms: None, resolved_at_ms: None, keep_firing_since_ms: None });
+        let lifecycle = self.hold(Lifecycle { active_at_ms: self.time_ms, ..Lifecycle::default() });
         self.write(&labels, AlertState::Inactive, Some(lifecycle));
         self.outcome.changes.push(Change::Put(Alert { labels, annotations, value_bits, lifecycle }));
     }

@@ -163,11 +163,10 @@ fn rule_json<'a>(
             (None, _) => "unknown",
         },
         last_error,
-        skipped: stats
-            .filter(|stats| stats.is_skipped)
-            .map(|_| "an outage or a running import has left a gap in the samples that this rule reads"),
+        skipped: stats.filter(|stats| stats.is_skipped).map(|_| "samples that this rule reads are still being imported"),
+        waiting: status.and_then(|status| status.wait_reason.as_deref()),
         evaluation_time: stats.map_or(0.0, |stats| stats.duration.as_secs_f64()),
-        last_evaluation: stats.and(group.slot_ms).map_or_else(|| NEVER.to_owned(), time_text),
+        last_evaluation: stats.and(status.and_then(|status| status.slot_ms).or(group.slot_ms)).map_or_else(|| NEVER.to_owned(), time_text),
         samples_read: stats.map_or(0, |stats| stats.samples_read),
         samples_written: stats.map_or(0, |stats| stats.samples_written),
     }

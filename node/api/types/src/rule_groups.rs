@@ -65,6 +65,9 @@ pub struct Rule<S: Ord = String, A = Value> {
     /// Why the last evaluation was skipped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub skipped: Option<S>,
+    /// What the rule waits for after an outage, with all or some of its alerts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<S>,
     /// The seconds that it took.
     pub evaluation_time: f64,
     /// Its time.

@@ -8,7 +8,7 @@
 //! | `state` | all replicas | Cursors, alerts, and the commands that change them |
 //! | `scheduler`, `driver`, `slots`, `commit` | the leader | Which groups exist, when and where they run, and committing their results |
 //! | `orphans` | the leader | The alerts of rules that have moved or were removed |
-//! | `outage` | the leader | Which slots wait for their samples after an outage, and which rules are skipped |
+//! | `outage` | the leader | Which alerts and recording rules wait for their samples after an outage |
 //! | `executor`, `queries`, `writer`, `stale` | any node | The evaluation of one slot |
 //! | `restore` | any node | The alerts of a Prometheus that was replaced |
 //! | [`backfill`] | any node | The evaluation of past slots |
@@ -38,7 +38,7 @@ pub use cache::run_cleanup;
 pub(crate) use executor::execute;
 pub use executor::{RuleResult, Task, TaskResult};
 pub use outage::monitor::run_monitor;
-pub use outage::{Outage, SampleGap};
+pub use outage::{BacklogTimes, Outage, SampleGap};
 pub(crate) use queries::samples_of;
 pub use scheduler::Volatile;
 pub(crate) use scheduler::run;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 pub struct Failing {
     /// A rule group cannot complete its slot, or all rules fail.
     pub rules: Vec<String>,
-    /// A rule group is behind, because it waits for samples after an outage.
+    /// A rule is behind, because it waits for samples after an outage.
     pub waiting_rules: Vec<String>,
     /// A receiver or an external Alertmanager fails, or the Alertmanager definition is invalid.
     pub notifications: Vec<String>,

@@ -18,6 +18,7 @@ const NOTIFICATIONS_ERRORS: &str = "prometheus_notifications_errors_total";
 const NOTIFICATIONS_DROPPED: &str = "prometheus_notifications_dropped_total";
 const SAMPLES: &str = "flotilla_rule_samples_total";
 const SKIPPED: &str = "flotilla_rule_evaluations_skipped_total";
+const WAITING: &str = "flotilla_rules_waiting";
 const RETRIES: &str = "flotilla_rule_group_retries_total";
 const WRITE_CONFLICTS: &str = "flotilla_rule_write_conflicts_total";
 const DROPPED_ALERTS: &str = "flotilla_rule_dropped_alerts_total";
@@ -36,7 +37,11 @@ pub fn describe() {
     describe_counter!(NOTIFICATIONS_ERRORS, "Alerts in failed requests to external Alertmanagers, by workspace.");
     describe_counter!(NOTIFICATIONS_DROPPED, "Alerts that did not reach an external Alertmanager, by workspace.");
     describe_counter!(SAMPLES, "Samples of rules, by workspace and direction (`read` or `written`).");
-    describe_counter!(SKIPPED, "Rule evaluations that were skipped because an outage left a gap in their input, by workspace.");
+    describe_counter!(
+        SKIPPED,
+        "Rule evaluations that were skipped because they fell into an outage or needed a running import, by workspace."
+    );
+    describe_gauge!(WAITING, "Rules that wait for samples after an outage, for all or some of their alerts, by workspace.");
     describe_counter!(RETRIES, "Attempts at a slot that are repeated because a node or shard was unavailable, by workspace.");
     describe_counter!(WRITE_CONFLICTS, "Writes of a repeated slot in which samples were refused, by workspace.");
     describe_counter!(DROPPED_ALERTS, "Alerts of rules that were dropped because of a limit, by workspace.");
@@ -51,7 +56,7 @@ pub(crate) fn observe_iteration<'a>(workspace: &str, took: Duration, missed: u64
     let (seconds, mut evaluations, mut failures, mut read, mut written) = (histogram!(EVALUATION_SECONDS), 0, 0, 0, 0);
     for stats in rules {
         if stats.is_skipped {
-            count(SKIPPED, workspace, 1);
+            count_skipped(workspace, 1);
             continue;
         }
         seconds.record(stats.duration.as_secs_f64());
@@ -73,6 +78,14 @@ pub(crate) fn observe_iteration<'a>(workspace: &str, took: Duration, missed: u64
 /// Sets the number of rules that this node schedules for a workspace.
 pub(crate) fn set_rules(workspace: &str, rules: usize) {
     gauge!(RULES, "workspace" => workspace.to_owned()).set(rules as f64);
+}
+
+pub(crate) fn set_waiting_rules(workspace: &str, rules: usize) {
+    gauge!(WAITING, "workspace" => workspace.to_owned()).set(rules as f64);
+}
+
+pub(crate) fn count_skipped(workspace: &str, evaluations: u64) {
+    count(SKIPPED, workspace, evaluations);
 }
 
 /// Counts the alerts of a request to an external Alertmanager, which is named if its counters are to be those of Prometheus.

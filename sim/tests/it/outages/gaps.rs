@@ -41,12 +41,16 @@ async fn recorded_times(node: Node<'_>) -> Vec<i64> {
     assert_eq!(stored(node, "ALERTS{alertname='Slow', alertstate='pending'}").await[0].len(), 20, "only evaluated slots count");
     assert!(stored(node, "highest").await[0].timestamps.last() > Some(&(node.cluster.now_ms() - 3000)), "a cycle resumes");
     let samples = stored(node, "samples").await.remove(0);
-    assert!(samples.values.iter().all(|value| *value == 10.0), "{samples:?}");
+    let written = stored(node, "m").await.remove(0).timestamps;
+    for (time_ms, value) in samples.timestamps.iter().zip(&samples.values) {
+        let in_window = written.iter().filter(|written_ms| (time_ms - 9999..=*time_ms).contains(written_ms));
+        assert_eq!(*value, in_window.count() as f64, "at {time_ms}");
+    }
     samples.timestamps
 }
 
 #[test]
-fn a_gap_skips_rules_and_does_not_count_towards_for_even_after_another_restart() {
+fn later_slots_read_over_a_gap_which_does_not_count_towards_for_even_after_another_restart() {
     scenario::run(async |cluster| {
         let [node] = cluster.start(&[NO_USAGE_TRACKING]).await;
         wait_level(&[node]).await;
@@ -56,15 +60,15 @@ fn a_gap_skips_rules_and_does_not_count_towards_for_even_after_another_restart()
         node.restart().await;
         let next_s = send(node, cluster.now_ms() / 1000, 5).await;
         node.restart().await;
-        send(node, next_s, 25).await;
+        send(node, next_s, 35).await;
         assert_eq!(recorded_times(node).await.windows(2).filter(|pair| pair[1] - pair[0] > 1000).count(), 1);
         assert!(node.metric("flotilla_rule_evaluations_skipped_total{workspace=\"default\"}").await > Some(0.0));
 
         let longer = "groups: [{name: g, interval: 1s, rules: [{record: long, expr: 'count_over_time(m[5m])'}]}]";
         call(node, "PUT", "/config/v1/rules/main", longer).await.assert_status(202);
-        send(node, cluster.now_ms() / 1000, 14).await;
+        send(node, cluster.now_ms() / 1000, 3).await;
         let rule = data(node, "/api/v1/rules").await["groups"][0]["rules"][0].take();
-        assert!(rule["skipped"].is_string() && rule["health"] == "unknown", "{rule}");
+        assert!(rule["skipped"].is_null() && rule["health"] == "ok", "{rule}");
     });
 }
 

@@ -96,7 +96,7 @@ function Details({ group: { interval, evaluationTime, waiting, rules } }: { grou
       </Text>
       {waiting && (
         <Text size="xs" className="annotation user-text">
-          This group is {waiting}.
+          Part of this group is {waiting}.
         </Text>
       )}
       <div className="rows">
@@ -112,7 +112,7 @@ function Details({ group: { interval, evaluationTime, waiting, rules } }: { grou
 function RuleRow({ rule, isExpanded }: { rule: ShownRule; isExpanded: boolean }) {
   const { may } = useSession();
   const addLabel = useAddLabel("search");
-  const { key, name, query, labels, duration, states, instances, lastError, skipped, evaluationTime, samplesRead } = rule;
+  const { key, name, query, labels, duration, states, instances, lastError, skipped, waiting, evaluationTime, samplesRead } = rule;
   const counts = countStates(instances).filter(([, count]) => count > 0);
   return (
     <div role="group" aria-label={name}>
@@ -133,6 +133,7 @@ function RuleRow({ rule, isExpanded }: { rule: ShownRule; isExpanded: boolean })
           </Group>
           <div className="mono annotation">{may("aps:QueryMetrics") ? <Link href={graphHref(query)}>{query}</Link> : query}</div>
           {skipped && <Text size="xs">Skipped, because {skipped}.</Text>}
+          {waiting && <Text size="xs">This rule is {waiting}.</Text>}
           {lastError && (
             <Text size="xs" c="red" className="annotation user-text">
               {lastError}

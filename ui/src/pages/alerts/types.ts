@@ -38,6 +38,8 @@ export interface Rule {
   lastError?: string;
   /** Why the last evaluation was skipped. */
   skipped?: string;
+  /** What the rule waits for after an outage, with all or some of its alerts. */
+  waiting?: string;
   evaluationTime: number;
   samplesRead: number;
 }
@@ -47,7 +49,7 @@ export interface RuleGroup {
   file: string;
   /** What keeps the namespace equal to a file or an object, and overwrites other changes. */
   origin?: string;
-  /** What the next evaluation waits for after an outage. */
+  /** What the rule that is furthest behind waits for after an outage. */
   waiting?: string;
   interval: number;
   evaluationTime: number;

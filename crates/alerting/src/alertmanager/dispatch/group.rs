@@ -14,6 +14,9 @@ use model::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::Xxh3;
 
+/// The least distance between the flushes that are added for late alerts.
+const ADDED_FLUSH_STEP_MS: i64 = 10_000;
+
 /// What a flush reads.
 #[derive(Debug)]
 pub(super) struct Flush<'a> {
@@ -49,6 +52,8 @@ pub(super) struct Group {
     /// The scheduled time of the latest flush.
     flush_ms: Option<Timestamp>,
     due_ms: Timestamp,
+    /// The flushes that are due besides those of the route's schedule.
+    added_flushes_ms: BTreeSet<Timestamp>,
     /// The alerts, each with what muted it at the last flush.
     alerts: BTreeMap<Fingerprint, Option<Cause>>,
     integrations: Vec<Progress>,
@@ -58,7 +63,17 @@ impl Group {
     pub(super) fn new(route: usize, name: GroupName, first_flush_ms: Timestamp, integrations: &[Integration]) -> Self {
         let progress = |integration| Progress { name: super::delivery::name(integration), skipped: Mark::default(), is_behind: false };
         let integrations = integrations.iter().map(progress).collect();
-        Self { route, name, first_flush_ms, flush_ms: None, due_ms: first_flush_ms, alerts: BTreeMap::new(), integrations }
+        let added_flushes_ms = BTreeSet::new();
+        Self {
+            route,
+            name,
+            first_flush_ms,
+            flush_ms: None,
+            due_ms: first_flush_ms,
+            added_flushes_ms,
+            alerts: BTreeMap::new(),
+            integrations,
+        }
     }
 
     pub(super) fn route(&self) -> usize {
@@ -66,7 +81,7 @@ impl Group {
     }
 
     pub(super) fn due_ms(&self) -> Timestamp {
-        self.due_ms
+        self.added_flushes_ms.first().map_or(self.due_ms, |added_ms| self.due_ms.min(*added_ms))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -81,13 +96,28 @@ impl Group {
         self.alerts.insert(fingerprint, None);
     }
 
+    pub(super) fn has_inhibited_alerts(&self) -> bool {
+        self.alerts.values().any(|cause| matches!(cause, Some(Cause::Inhibition { .. })))
+    }
+
+    /// Whether a flush was due between the start of an alert and its arrival.
+    pub(super) fn has_flushed_without(&self, route: &Route, stored: &StoredAlert) -> bool {
+        route.latest_flush_ms(self.first_flush_ms, stored.received_ms - 1).is_some_and(|flush_ms| flush_ms >= stored.alert.starts_at_ms)
+    }
+
+    /// Adds a flush at `from_ms` or soon after. Every leader chooses the same time.
+    pub(super) fn add_flush(&mut self, from_ms: Timestamp) {
+        self.added_flushes_ms.insert(from_ms + (-from_ms).rem_euclid(ADDED_FLUSH_STEP_MS));
+    }
+
     /// Moves the timer on if it has expired, and returns whether it has. Several missed flushes count as one.
     pub(super) fn advance(&mut self, route: &Route, now_ms: Timestamp) -> bool {
-        if now_ms < self.due_ms {
+        if now_ms < self.due_ms() {
             return false;
         }
-        (self.flush_ms, self.due_ms) =
-            (route.latest_flush_ms(self.first_flush_ms, now_ms), route.next_flush_ms(self.first_flush_ms, now_ms));
+        let added_ms = self.added_flushes_ms.extract_if(..=now_ms, |_| true).last();
+        self.flush_ms = route.latest_flush_ms(self.first_flush_ms, now_ms).max(added_ms).max(self.flush_ms);
+        self.due_ms = route.next_flush_ms(self.first_flush_ms, now_ms);
         self.integrations.iter_mut().for_each(|progress| progress.is_behind = true);
         true
     }

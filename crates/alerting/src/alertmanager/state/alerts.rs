@@ -29,6 +29,15 @@ impl State {
         dropped
     }
 
+    /// Marks an alert as late if it has begun to fire at `now_ms`. It inhibits at once, and is notified from `announced_ms` on.
+    pub fn announce_late(&mut self, now_ms: Timestamp, fingerprint: Fingerprint, announced_ms: Timestamp) {
+        let stored = self.alerts.make_mut().get_mut(&fingerprint).filter(|stored| stored.is_open && stored.received_ms == now_ms);
+        if let Some(stored) = stored.map(|stored| stored.make_mut()) {
+            stored.received_ms = announced_ms.max(now_ms);
+            stored.is_late = true;
+        }
+    }
+
     /// Returns what is stored for `alert`, or `None` if it changes nothing.
     #[must_use]
     pub fn merged(&self, now_ms: Timestamp, fingerprint: Fingerprint, alert: Alert) -> Option<Alert> {
@@ -68,7 +77,8 @@ impl State {
         self.alerts_revision += 1;
         self.alerts_bytes = (self.alerts_bytes + alert.bytes()).saturating_sub(previous.as_ref().map_or(0, |stored| stored.alert.bytes()));
         let received_ms = open.map_or(now_ms, |stored| stored.received_ms);
-        let stored = StoredAlert { alert, received_ms, updated_ms: now_ms, revision: self.alerts_revision, is_open };
+        let is_late = open.is_some_and(|stored| stored.is_late);
+        let stored = StoredAlert { alert, received_ms, updated_ms: now_ms, revision: self.alerts_revision, is_open, is_late };
         self.alerts.make_mut().insert(fingerprint, stored.into());
     }
 

@@ -1,5 +1,6 @@
 use super::{MINUTE, SECOND, START, alert, labels, parse, silence};
-use crate::alertmanager::alert::{Alert, Expiry, NEVER};
+use crate::alertmanager::alert::{Alert, Expiry, Fingerprint, NEVER};
+use crate::alertmanager::coalesce::late_extensions;
 use crate::alertmanager::config::{Addition, Config};
 use crate::alertmanager::dispatch::{Delivery, Dispatcher};
 use crate::alertmanager::history::Kind;
@@ -65,6 +66,15 @@ impl World {
 
     fn resolve(&mut self, text: &str) {
         self.apply(Command::PutAlerts(vec![alert(text, self.now, Some(self.now))]));
+    }
+
+    /// Stores an incident of a rule, in seconds, that is announced 5 s from now.
+    fn fire_late(&mut self, text: &str, starts_s: i64, ends_s: i64) {
+        let late =
+            Alert { starts_at_ms: START + starts_s * SECOND, expiry: Expiry::Rule, ..alert(text, self.now, Some(START + ends_s * SECOND)) };
+        let fingerprint = Fingerprint::of(&late.labels);
+        self.state.put_alerts(self.now, [late]);
+        self.state.announce_late(self.now, fingerprint, self.now + 5 * SECOND);
     }
 
     fn finish(&mut self, delivery: &Delivery, result: AttemptResult) {
@@ -412,4 +422,42 @@ proptest! {
         prop_assert_eq!(world.state.alerts().len(), firing.len());
         prop_assert_eq!(believed, firing);
     }
+}
+
+#[test]
+fn a_late_alert_makes_up_for_a_missed_flush_and_a_brief_one_waits_for_group_wait() {
+    let mut world = World::new();
+    world.fire("g=1,n=current");
+    world.run_until(100);
+    world.take();
+    world.fire_late("g=1,n=missed", 40, 140);
+    world.fire_late("g=2,n=long", 40, 140);
+    world.fire_late("g=3,n=brief", 105, 125);
+    world.run_until(145);
+    assert_eq!(world.take(), ["105 0 First +long", "110 0 NewAlerts +current +missed"]);
+}
+
+#[test]
+fn a_late_alert_is_inhibited_by_one_that_follows_and_inhibits_a_current_one_only_while_it_is_shown() {
+    let mut world = World::new();
+    world.run_until(100);
+    world.fire_late("g=1,n=target", 40, 140);
+    world.fire("g=2,n=target");
+    world.run_until(102);
+    world.fire_late("g=1,n=source", 40, 142);
+    world.fire_late("g=2,n=source", 101, 135);
+    world.run_until(145);
+    assert_eq!(world.take(), ["110 0 First +source", "130 0 First +source", "140 0 NewAlerts -source +target"]);
+}
+
+#[test]
+fn a_new_leader_shows_a_late_alert_that_has_ended_unseen() {
+    let mut world = World::new();
+    world.run_until(100);
+    world.fire_late("g=1,n=a", 40, 140);
+    world.now = START + 200 * SECOND;
+    world.fail_over();
+    world.apply(Command::ExtendAlerts(late_extensions(&world.state, world.now)));
+    world.run_until(300);
+    assert_eq!(world.take(), ["200 0 First +a", "225 0 AllResolved -a"]);
 }

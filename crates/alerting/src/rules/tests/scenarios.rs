@@ -60,7 +60,7 @@ fn an_alert_is_pending_fires_resolves_and_is_forgotten_after_15_minutes() {
         active_at_ms: MINUTE_MS,
         fired_at_ms: Some(4 * MINUTE_MS),
         resolved_at_ms: Some(6 * MINUTE_MS),
-        keep_firing_since_ms: None,
+        ..Lifecycle::default()
     };
     assert_eq!(run.alert().lifecycle, expected);
     assert_eq!(run.play(&"0".repeat(16)), "i".repeat(15) + "-");

@@ -7,7 +7,7 @@ use super::{Command, Loaded, Outcome, State, definition, recorder};
 use crate::RulesHandle;
 use crate::group::Leader;
 use alerting::alertmanager::alert::Fingerprint;
-use alerting::alertmanager::coalesce::prolongation;
+use alerting::alertmanager::coalesce::{late_extensions, prolongation};
 use alerting::alertmanager::dispatch::{Delivery, Dispatcher, Plan};
 use alerting::alertmanager::limits::batches;
 use alerting::alertmanager::state::{Begin, Note};
@@ -105,12 +105,19 @@ fn is_unused(meta: &MetaState, leader: &Leader) -> bool {
         && leader.read(|state| is_empty(&state.alertmanager))
 }
 
+/// Keeps the alerts of `state` from ending because there was no leader to take or to notify them.
+async fn prolong(leader: &Leader, state: &State, now_ms: model::Timestamp, loaded: &Loaded) -> Result<(), CallError> {
+    let late = batches(late_extensions(state, now_ms), |_| ITEM_BYTES).into_iter().map(Command::ExtendAlerts);
+    for command in prolongation(state, now_ms, loaded.definition.config.resolve_timeout_ms).into_iter().chain(late) {
+        leader.propose_alertmanager(command).await?;
+    }
+    Ok(())
+}
+
 impl Loop {
     async fn start(node: &Arc<RulesHandle>, leader: &Arc<Leader>, inherited: &State) -> Result<Self, CallError> {
         let (loaded, now_ms) = (definition::current(node, leader).await?, leader.now()?);
-        if let Some(command) = prolongation(inherited, now_ms, loaded.definition.config.resolve_timeout_ms) {
-            leader.propose_alertmanager(command).await?;
-        }
+        prolong(leader, inherited, now_ms, &loaded).await?;
         let (finish, finished) = mpsc::channel(FINISHED_MAX);
         Ok(Self {
             node: Arc::clone(node),
@@ -148,17 +155,11 @@ impl Loop {
         let (state, now_ms) = snapshot(&self.leader)?;
         if now_ms - self.stepped_ms > STEP_GAP_MS_MAX {
             // Clients could not repeat their alerts meanwhile, so they get the same time as from a new leader.
-            let timeout_ms = loaded.definition.config.resolve_timeout_ms;
-            if let Some(command) = self.leader.read(|state| prolongation(&state.alertmanager, now_ms, timeout_ms)) {
-                self.leader.propose_alertmanager(command).await?;
-            }
+            prolong(&self.leader, &self.leader.read(|state| state.alertmanager.clone()), now_ms, &loaded).await?;
             self.stepped_ms = self.leader.now()?;
             return Ok(Duration::ZERO);
         }
         self.stepped_ms = now_ms;
-        if let Some(hold) = self.leader.evaluator().recovery.notification_hold() {
-            return Ok(hold);
-        }
         let wait_ms = self.dispatcher.lock().due_ms(&state).saturating_sub(now_ms);
         if wait_ms > 0 {
             return Ok(Duration::from_millis(wait_ms.unsigned_abs()).min(self.next_tick.saturating_duration_since(Instant::now())));

@@ -1,7 +1,7 @@
 //! The entry points of the rule evaluator. They run inside its `apply`.
 
 use crate::group::WorkspaceState;
-use alerting::alertmanager::alert::{Alert, Expiry, LabelSet, NEVER, labels_bytes};
+use alerting::alertmanager::alert::{Alert, Expiry, Fingerprint, LabelSet, NEVER, labels_bytes};
 use alerting::alertmanager::history::{Kind, Subject};
 use alerting::alertmanager::limits::ALERT_BYTES_MAX;
 use alerting::alertmanager::state::Note;
@@ -19,6 +19,8 @@ pub struct RuleAlert {
     pub starts_at_ms: Timestamp,
     /// When it was resolved. `None` while it fires.
     pub resolved_at_ms: Option<Timestamp>,
+    /// Set if it has fired late. It is not notified before this time, and may be resolved in the future.
+    pub announced_ms: Option<Timestamp>,
     /// The link to the expression.
     pub generator_url: String,
 }
@@ -36,7 +38,14 @@ pub enum RuleTransition {
 ///
 /// Returns the number of alerts that were dropped because the workspace is at its limit of alerts.
 pub fn put_rule_alerts(state: &mut WorkspaceState, now_ms: Timestamp, alerts: Vec<RuleAlert>) -> usize {
-    state.alertmanager.put_alerts(now_ms, alerts.into_iter().map(|alert| convert(alert, now_ms)))
+    let late =
+        |alert: &RuleAlert| alert.announced_ms.map(|announced_ms| (Fingerprint::of(&without_empty(alert.labels.clone())), announced_ms));
+    let announcements: Vec<_> = alerts.iter().filter_map(late).collect();
+    let dropped = state.alertmanager.put_alerts(now_ms, alerts.into_iter().map(|alert| convert(alert, now_ms)));
+    for (fingerprint, announced_ms) in announcements {
+        state.alertmanager.announce_late(now_ms, fingerprint, announced_ms);
+    }
+    dropped
 }
 
 /// Records a transition in the history.
@@ -61,8 +70,11 @@ fn without_empty(mut labels: BTreeMap<String, String>) -> LabelSet {
 }
 
 /// An alert that is too large is shortened and not dropped, because nobody would see an error.
-fn convert(RuleAlert { labels, annotations, starts_at_ms, resolved_at_ms, generator_url }: RuleAlert, now_ms: Timestamp) -> Alert {
-    let ends_at_ms = resolved_at_ms.map_or(NEVER, |resolved_ms| resolved_ms.min(now_ms));
+fn convert(
+    RuleAlert { labels, annotations, starts_at_ms, resolved_at_ms, announced_ms, generator_url }: RuleAlert,
+    now_ms: Timestamp,
+) -> Alert {
+    let ends_at_ms = resolved_at_ms.map_or(NEVER, |resolved_ms| if announced_ms.is_some() { resolved_ms } else { resolved_ms.min(now_ms) });
     let (labels, annotations) = (without_empty(labels), annotations.into());
     let mut alert = Alert { labels, annotations, generator_url, starts_at_ms, ends_at_ms, expiry: Expiry::Rule };
     if alert.bytes() > ALERT_BYTES_MAX {
@@ -86,7 +98,14 @@ mod tests {
     fn an_alert_of_a_rule_fires_until_it_is_resolved_even_if_it_is_too_large() {
         let (mut state, labels) = (WorkspaceState::default(), BTreeMap::from([("alertname".to_owned(), "A".to_owned())]));
         let annotations = BTreeMap::from([("long".to_owned(), "\u{20ac}".repeat(1 << 20)), ("short".to_owned(), "kept".to_owned())]);
-        let firing = RuleAlert { labels: labels.clone(), annotations, starts_at_ms: 2, resolved_at_ms: None, generator_url: "g".into() };
+        let firing = RuleAlert {
+            labels: labels.clone(),
+            annotations,
+            starts_at_ms: 2,
+            resolved_at_ms: None,
+            announced_ms: None,
+            generator_url: "g".into(),
+        };
         record_rule_transition(&mut state, 1, &labels, RuleTransition::Pending);
         assert_eq!(put_rule_alerts(&mut state, 2, vec![firing.clone(), firing.clone()]), 0);
         let stored = |state: &WorkspaceState| state.alertmanager.alerts().values().next().unwrap().alert.clone();

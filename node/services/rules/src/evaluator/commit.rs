@@ -14,10 +14,11 @@ const INLINE_EDITS_MAX: usize = 100;
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Stages the edits that do not fit, and then commits all of them at once. Waits for as long as the control group is unavailable.
+/// Returns false if the commit was ignored, which includes the repetition of one that was applied.
 ///
 /// # Errors
 /// An entry is too large or malformed; nothing has changed then.
-pub(super) async fn commit(leader: &Leader, mut commit: Commit) -> Result<(), CallError> {
+pub(super) async fn commit(leader: &Leader, mut commit: Commit) -> Result<bool, CallError> {
     let edits = std::mem::take(&mut commit.edits);
     let mut parts = if edits.len() <= INLINE_EDITS_MAX {
         split(edits)
@@ -29,19 +30,23 @@ pub(super) async fn commit(leader: &Leader, mut commit: Commit) -> Result<(), Ca
     for (index, edits) in parts.into_iter().enumerate() {
         propose(leader, Command::Stage { group: commit.group.clone(), index, edits }).await?;
     }
-    propose(leader, Command::Commit(commit)).await
+    Ok(outcome_of(leader, Command::Commit(commit)).await? != Outcome::Ignored)
 }
 
 /// Proposes a command until it has been applied.
 pub(super) async fn propose(leader: &Leader, command: Command) -> Result<(), CallError> {
+    outcome_of(leader, command).await.map(drop)
+}
+
+async fn outcome_of(leader: &Leader, command: Command) -> Result<Outcome, CallError> {
     loop {
         match leader.propose_evaluator(command.clone()).await {
             Ok(Outcome::Applied { dropped }) if dropped > 0 => {
                 tracing::warn!(workspace = leader.workspace(), dropped, "alerts of rules exceed the limit of the workspace");
                 metrics::count_dropped_alerts(leader.workspace(), dropped as u64);
-                return Ok(());
+                return Ok(Outcome::Applied { dropped });
             }
-            Ok(_) => return Ok(()),
+            Ok(outcome) => return Ok(outcome),
             Err(CallError::Unavailable { .. }) => tokio::time::sleep(PAUSE).await,
             Err(error) => return Err(error),
         }

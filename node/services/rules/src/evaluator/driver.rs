@@ -3,19 +3,20 @@
 mod namesakes;
 mod recovery;
 mod retire;
+mod sending;
 mod takeover;
 
 use super::commit::commit;
 use super::executor::{RuleResult, Task, TaskResult};
 use super::external::Sent;
-use super::outage::{Gate, monitor};
+use super::outage::{Gate, GroupPosition, Outage, Pass, RuleCursors, monitor};
 use super::scheduler::{Assignment, Order};
 use super::state::{ALERTS_BYTES_MAX, Commit, Cursor, Edit, GroupId, GroupState};
-use super::status::Progress;
+use super::status::{PassReport, Progress};
 use crate::group::{Leader, execute_on};
 use crate::log::{Level, Log};
 use crate::{RulesHandle, metrics};
-use alerting::rules::Change;
+use alerting::rules::{Change, LATE_SLOT_MS, SlotTiming};
 use db_client::CallError;
 use db_client::Placement;
 use meta::service::DefinitionVersion;
@@ -24,7 +25,7 @@ use model::time::duration;
 use model::{StoreId, Timestamp, WorkspaceId};
 use rule_definitions::definition::{Group, Output};
 use rule_definitions::destination::Alertmanager;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -42,6 +43,17 @@ const GENERATOR_URL_BYTES_MAX: usize = 8 << 10;
 /// The keys of a rule and of its alert, and the bits of the alert's value.
 type AlertValue = ((u64, u64), u64);
 
+/// A pass, and what its commit follows.
+#[derive(Debug)]
+struct DuePass {
+    pass: Pass,
+    sequence: u64,
+    /// The group's cursor.
+    last: Cursor,
+    /// The slots after it that are too old to be evaluated.
+    missed: u64,
+}
+
 #[derive(Debug)]
 pub(super) struct Driver {
     node: Arc<RulesHandle>,
@@ -58,13 +70,18 @@ pub(super) struct Driver {
     /// The definition whose keys the stored alerts have.
     aligned: Option<Arc<Group>>,
     overruns: u32,
-    /// How many slots this driver has committed in which no rule was skipped.
+    /// How many slots this driver has committed in which no rule was skipped or behind.
     complete_slots: u64,
     /// When the evaluation of the current slot was first attempted.
     attempted_ms: Option<Timestamp>,
     sent: Sent,
-    /// What was sent while a slot waited. Its times are later than the slots that follow, so they must not suppress their changes.
-    held: Sent,
+    /// The rules that an outage has left behind the group's cursor, and whether one of them waits.
+    cursors: Arc<RuleCursors>,
+    is_waiting: bool,
+    /// The slot of the last pass.
+    passed_ms: Timestamp,
+    /// The end of the last outage in which alerts have expired in external Alertmanagers.
+    expired_ms: Option<Timestamp>,
     /// Those of the operator's file, if it is that of the workspace.
     alertmanagers: Option<watch::Receiver<Vec<Arc<Alertmanager>>>>,
 }
@@ -72,7 +89,15 @@ pub(super) struct Driver {
 impl Driver {
     pub(super) fn new(node: Arc<RulesHandle>, leader: Arc<Leader>, id: GroupId, orders: watch::Receiver<Order>) -> Self {
         let placement = Placement::new(&format!("{}/{};{}", leader.workspace(), id.namespace, id.name));
-        let (sent, alertmanagers) = (Sent::default(), node.definitions.watch_operator_alertmanagers(leader.workspace()));
+        let alertmanagers = node.definitions.watch_operator_alertmanagers(leader.workspace());
+        let now_ms = node.metadata.time().latest();
+        let inherit = |group: &GroupState| {
+            (
+                RuleCursors::restore(&group.waiting, group.cursor.interval_ms),
+                Sent::after_failover(&group.rules, group.cursor.slot_ms, now_ms),
+            )
+        };
+        let (cursors, sent) = leader.read(|state| state.evaluator.group(&id).map(inherit)).unwrap_or_default();
         Self {
             node,
             leader,
@@ -87,7 +112,10 @@ impl Driver {
             complete_slots: 0,
             attempted_ms: None,
             sent,
-            held: Sent::default(),
+            cursors: Arc::new(cursors),
+            is_waiting: false,
+            passed_ms: Timestamp::MIN,
+            expired_ms: None,
             alertmanagers,
         }
     }
@@ -134,46 +162,49 @@ impl Driver {
             self.may_have_written = false;
             return self.commit(revision, 1, assignment.schedule.at(now_ms), Vec::new()).await;
         };
-        let mut next = assignment.schedule.next(last, now_ms, self.overruns >= OVERRUNS_MAX);
-        if self.node.local.config().prometheus_compat {
-            // Nothing may have been scraped before this node started, so rules about absent series would fire.
-            next = assignment.schedule.after(now_ms - model::time::millis(self.node.local.clock().monotonic()), next);
-        }
-        let (slot, missed) = next;
-        if slot.slot_ms > now_ms {
-            self.wait(duration(slot.slot_ms - now_ms).min(SLEEP_MAX), last).await;
-            return Ok(());
-        }
+        let (next, missed) = assignment.schedule.next(last, now_ms, self.overruns >= OVERRUNS_MAX);
+        self.note_expiry(&outages, last);
+        self.send_late_alerts(last, now_ms).await;
         let node = Arc::clone(&self.node);
         let leader = Arc::clone(&self.leader);
-        let gate = Gate { node: &node, leader: &leader, outages: &outages, id: &self.id, revision, assignment, slot, missed };
-        let mut plan = match Box::pin(gate.check()).await? {
-            Ok(plan) => plan,
-            Err(wait) => {
-                self.hold(wait, slot, now_ms).await;
-                return Box::pin(leader.evaluator().recovery.settle(&node, &leader, &observed, &outages)).await;
-            }
+        let id = self.id.clone();
+        let gate = Gate { node: &node, leader: &leader, outages: &outages, id: &id, revision, assignment };
+        let is_overrunning = self.overruns > 0;
+        let position = GroupPosition { schedule: assignment.schedule, last, next, passed_ms: self.passed_ms, is_overrunning, now_ms };
+        let Some(pass) = Box::pin(self.next_pass(&gate, position)).await? else {
+            self.attempted_ms = None;
+            return Ok(());
         };
-        let unimported = Box::pin(gate.rules_reading_before(self.imported_since_ms())).await?;
-        plan.skipped.extend(&unimported);
-        self.attempted_ms.get_or_insert(leader.now()?);
+        Box::pin(self.evaluate(&gate, DuePass { pass, sequence, last, missed }, &observed)).await
+    }
+
+    /// Has a node evaluate a pass, and commits it. Gives up if an outage begins that `observed` lacks.
+    async fn evaluate(&mut self, gate: &Gate<'_>, due: DuePass, observed: &[Outage]) -> Result<(), CallError> {
+        let Gate { node, leader, revision, assignment, .. } = *gate;
+        let DuePass { pass, sequence, last, missed } = due;
+        let slot = pass.slot;
+        let unimported = Box::pin(gate.rules_reading_before(slot, self.imported_since_ms())).await?;
+        let began_ms = leader.now()?;
+        self.attempted_ms.get_or_insert(began_ms);
         // Shards do not check the term of a write. This check limits a deposed leader to the slot that it has begun.
-        self.leader.confirm().await?;
+        leader.confirm().await?;
         let began = Instant::now();
         let is_repeat = self.may_have_written;
-        let store = match (plan.gaps.is_empty() && plan.skipped.is_empty()) || self.is_upgraded() {
+        let store = match pass.turns.is_empty() && (unimported.is_empty() || node.metadata.view().get().level >= meta::LEVEL_OUTAGES) {
             true => self.placement.choose(&*node.local, &*node.metadata, &*node.peers),
             false => node.local.store_id(),
         };
         let mut task = self.task(revision, assignment, last, slot, store);
-        if self.committed_version.is_none() {
-            task.inheriting.extend(unimported);
-        }
-        let mut edits = self.follow(&plan, &assignment.group, &mut task);
+        task.skipped.extend(&unimported);
+        task.inheriting.extend(unimported.iter().filter(|_| self.committed_version.is_none()));
+        task.turns.clone_from(&pass.turns);
+        task.behind_ms = self.cursors.earliest().into_values().min().map(|earliest_ms| (last.slot_ms - earliest_ms).max(0));
+        let cursor = task.cursor_after();
+        let mut postponed = recovery::postpone(&assignment.group, &mut task);
         let mut results = tokio::select! {
             biased;
             // A query that waits for a shard would be answered at the end of the outage, before any backlog.
-            () = monitor::interrupted(&node, leader.workspace(), &observed) => {
+            () = monitor::interrupted(node, leader.workspace(), observed) => {
                 self.may_have_written = true;
                 self.attempted_ms = None;
                 return Ok(());
@@ -181,52 +212,46 @@ impl Driver {
             results = self.execute(store, task, &assignment.group) => results?,
         };
         let took = began.elapsed();
-        let (changes, values) = self.edits(assignment, &mut results);
-        edits.extend(changes);
-        if plan.is_replay {
-            leader.evaluator().recovery.note_replay();
+        for (index, result) in results.iter_mut().enumerate() {
+            result.changes.splice(0..0, postponed.remove(&index).unwrap_or_default());
         }
-        self.commit(revision, sequence, slot, edits).await?;
-        self.complete_slots += u64::from(plan.skipped.is_empty());
+        let cursors = self.cursors.after(&pass, assignment.group.compiled.iter().map(|rule| rule.key), cursor.slot_ms);
+        let timing = SlotTiming { slot_ms: slot.slot_ms, began_ms, now_ms: leader.now()?, may_repeat: !cursors.is_empty() };
+        let has_advanced = cursor != last;
+        let (changes, values) = self.edits(&assignment.group, &mut results, timing);
+        let outputs = has_advanced.then(|| self.output_edits(assignment)).into_iter().flatten();
+        let edits = outputs.chain(changes).chain(self.cursor_edits(&cursors)).collect();
+        self.commit(revision, sequence, cursor, edits).await?;
+        self.complete_slots += u64::from(unimported.is_empty() && cursors.is_empty());
+        self.cursors = Arc::new(cursors);
+        self.passed_ms = slot.slot_ms;
         self.note_delay(took).await;
-        if self.committed_version != Some(assignment.version) {
+        if has_advanced && self.committed_version.replace(assignment.version) != Some(assignment.version) {
             // An evaluation of the previous version may have added alerts after the edit.
-            self.leader.evaluator().orphaned.notify_one();
+            leader.evaluator().orphaned.notify_one();
         }
-        self.log_failures(&assignment.group, &results);
         self.may_have_written = false;
         self.continuity = (!is_repeat).then_some((store, assignment.version));
-        self.committed_version = Some(assignment.version);
-        self.overruns = if took > duration(slot.interval_ms) { self.overruns.saturating_add(1) } else { 0 };
-        metrics::observe_iteration(self.leader.workspace(), took, missed, results.iter().map(|result| &result.stats));
-        let rules = self.read(|state| state.rules.clone()).unwrap_or_default();
-        let stats = assignment.group.compiled.iter().zip(results).map(|(rule, result)| (rule.key, result.stats)).collect();
-        self.report(|before| Progress::after(before, slot.slot_ms, took, stats, values, &rules));
-        // The alerts of an older slot could have expired on arrival.
-        if duration(now_ms - slot.slot_ms) <= duration(slot.interval_ms).max(self.node.local.config().rules.resend_delay) {
-            self.sent.enqueue(&self.node, &self.leader, slot, rules).await;
+        self.log_failures(&assignment.group, &results);
+        let takes_part = |index: usize| pass.turns.get(&index).is_none_or(|turn| !turn.is_idle());
+        let evaluated = assignment.group.compiled.iter().zip(results).enumerate();
+        let stats = evaluated.map(|(index, (rule, result))| (rule.key, takes_part(index).then_some(result.stats))).collect();
+        let report = PassReport { slot_ms: cursor.slot_ms, duration: took, stats, values, is_partial: !self.cursors.is_empty() };
+        if pass.turns.is_empty() || report.stats.values().any(Option::is_some) {
+            self.overruns = if took > duration(slot.interval_ms) { self.overruns.saturating_add(1) } else { 0 };
         }
+        metrics::observe_iteration(leader.workspace(), took, if has_advanced { missed } else { 0 }, report.stats.values().flatten());
+        metrics::count_skipped(leader.workspace(), pass.skipped);
+        let rules = self.read(|state| state.rules.clone()).unwrap_or_default();
+        self.report(|before| before.after(report, &rules));
+        // With the time of an old slot, the alerts could have expired on arrival.
+        self.send(if began_ms - slot.slot_ms > LATE_SLOT_MS { Cursor { slot_ms: timing.now_ms, ..slot } } else { slot }).await;
         Ok(())
-    }
-
-    /// Waits for at most `pause`. If the Alertmanagers change meanwhile, sends them the alerts of the slot `last`.
-    ///
-    /// An alert that fired before discovery had answered therefore waits neither for the next slot nor for the resend delay.
-    async fn wait(&mut self, pause: Duration, last: Cursor) {
-        let discovered = async { self.alertmanagers.as_mut()?.changed().await.ok() };
-        tokio::select! {
-            biased;
-            _ = tokio::time::timeout(pause, self.orders.changed()) => return,
-            Some(()) = discovered => {}
-        }
-        let rules = self.read(|state| state.rules.clone()).unwrap_or_default();
-        self.sent = Sent::default();
-        self.sent.enqueue(&self.node, &self.leader, last, rules).await;
     }
 
     fn task(&self, revision: u64, assignment: &Assignment, last: Cursor, slot: Cursor, store: StoreId) -> Task {
         let mut retired = Vec::new();
-        if self.committed_version != Some(assignment.version) {
+        if self.committed_version != Some(assignment.version) && slot.slot_ms > last.slot_ms {
             let current: BTreeSet<&Output> = assignment.group.compiled.iter().map(|rule| &rule.output).collect();
             retired = self.read(|state| state.outputs.clone()).unwrap_or_default();
             retired.retain(|output| !current.contains(output));
@@ -238,10 +263,11 @@ impl Driver {
             slot,
             last,
             is_repeat: self.may_have_written,
-            is_continued: !self.may_have_written && self.continuity == Some((store, assignment.version)),
+            is_continued: !self.may_have_written && retired.is_empty() && self.continuity == Some((store, assignment.version)),
             retired,
             skipped: BTreeSet::new(),
-            has_gaps: false,
+            turns: BTreeMap::new(),
+            behind_ms: None,
             restoration: self.restoration(),
             inheriting: BTreeSet::new(),
             alerts: self.read(|state| state.rules.iter().map(|(key, rule)| (*key, rule.alerts.clone())).collect()).unwrap_or_default(),
@@ -268,19 +294,24 @@ impl Driver {
         Err(error)
     }
 
-    /// Takes the changes out of `results`. Returns those to commit, and the new values of alerts, which only the leader keeps.
-    fn edits(&self, Assignment { group, version, .. }: &Assignment, results: &mut [RuleResult]) -> (Vec<Edit>, Vec<AlertValue>) {
-        let (mut edits, mut values) = (Vec::new(), Vec::new());
-        let is_new_version = self.committed_version != Some(*version);
-        if is_new_version {
-            let outputs = group.compiled.iter().map(|rule| &rule.output);
-            if self.read(|state| state.outputs.iter().eq(outputs.clone())) != Some(true) {
-                edits.push(Edit::ClearOutputs);
-                edits.extend(outputs.cloned().map(Edit::AddOutput));
-            }
+    /// Returns the edits that store the outputs of a new version.
+    fn output_edits(&self, Assignment { group, version, .. }: &Assignment) -> Vec<Edit> {
+        let outputs = group.compiled.iter().map(|rule| &rule.output);
+        if self.committed_version == Some(*version) || self.read(|state| state.outputs.iter().eq(outputs.clone())) == Some(true) {
+            return Vec::new();
         }
-        for (compiled, result) in group.compiled.iter().zip(results) {
+        std::iter::once(Edit::ClearOutputs).chain(outputs.cloned().map(Edit::AddOutput)).collect()
+    }
+
+    /// Takes the changes out of `results`. Returns those to commit, and the new values of alerts, which only the leader keeps.
+    fn edits(&self, group: &Group, results: &mut [RuleResult], timing: SlotTiming) -> (Vec<Edit>, Vec<AlertValue>) {
+        let (mut edits, mut values) = (Vec::new(), Vec::new());
+        for (compiled, result) in group.compiled.iter().zip(results).filter(|(_, result)| !result.changes.is_empty()) {
             let (rule, mut is_linked) = (compiled.key, false);
+            if self.is_upgraded() {
+                let alerts = self.read(|state| state.rules.get(&rule).map(|rule| rule.alerts.clone())).flatten().unwrap_or_default();
+                alerts.0.account_for_timing(&mut result.changes, timing);
+            }
             for change in std::mem::take(&mut result.changes) {
                 if let Change::Value { key, value_bits } = change {
                     values.push(((rule, key), value_bits));
@@ -304,8 +335,9 @@ impl Driver {
 
     /// Fails if the state of the group has changed since `sequence` was read.
     async fn commit(&self, revision: u64, sequence: u64, cursor: Cursor, edits: Vec<Edit>) -> Result<(), CallError> {
-        commit(&self.leader, Commit { group: self.id.clone(), sequence, revision, cursor, staged: 0, edits }).await?;
-        let is_applied = self.read(|state| state.cursor) == Some(cursor);
+        let before = self.read(|state| state.cursor);
+        let is_applied = commit(&self.leader, Commit { group: self.id.clone(), sequence, revision, cursor, staged: 0, edits }).await?;
+        let is_applied = is_applied || before != Some(cursor) && self.read(|state| state.cursor) == Some(cursor);
         if is_applied { Ok(()) } else { Err(CallError::unavailable("the alerts of the group changed during its evaluation")) }
     }
 

@@ -2,18 +2,20 @@
 
 mod inherit;
 
+use super::outage::RuleTurn;
 use super::queries::{Failure, Querier};
 use super::restore::Restoration;
-use super::stale::{SLOTS_READ, Tracker, read_live_series};
+use super::stale::{Tracker, read_live_series};
 use super::state::{Cursor, GroupId, SharedAlerts, bytes_around};
 use super::status::RuleStats;
 use super::writer::Writer;
 use crate::RulesHandle;
 use crate::log::{Level, Log};
-use alerting::rules::{Change, Evaluation, Outcome, Rule, RuleKind, RuleState, Sample};
+use alerting::rules::{Change, Evaluation, Outcome, Rule, RuleKind, RuleState, Sample, Treatment};
 use alerting::template::QUERIES_MAX;
 use db_client::Workspace;
 use meta::service::DefinitionVersion;
+use model::Labels;
 use model::time::duration;
 use rule_definitions::definition::{self, Group, Output};
 use rule_definitions::settings;
@@ -50,12 +52,15 @@ pub struct Task {
     pub(super) is_continued: bool,
     /// The outputs of the last slot that no rule has now.
     pub(super) retired: Vec<Output>,
-    /// The indexes of the rules that lack samples because of an outage. Set from feature level 11 on.
+    /// The indexes of the rules whose samples are still being imported. Set from feature level 11 on.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) skipped: BTreeSet<usize>,
-    /// Whether rules have skipped recent slots.
-    #[serde(default)]
-    pub(super) has_gaps: bool,
+    /// After an outage, which rules and alerts are evaluated, by the index of the rule. The leader runs such a task itself.
+    #[serde(skip)]
+    pub(super) turns: BTreeMap<usize, RuleTurn>,
+    /// With those, how far the slowest rule is behind `last`.
+    #[serde(skip)]
+    pub(super) behind_ms: Option<i64>,
     /// Set for the first slots on a node that has replaced a Prometheus.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) restoration: Option<Restoration>,
@@ -67,6 +72,13 @@ pub struct Task {
     /// By how much the alerts may grow.
     pub(super) alerts_room_bytes: usize,
     pub(super) external_url: String,
+}
+
+impl Task {
+    /// Returns the cursor of the group after this task. It does not move if a rule makes up for an earlier slot.
+    pub(super) fn cursor_after(&self) -> Cursor {
+        if self.slot.slot_ms > self.last.slot_ms { self.slot } else { self.last }
+    }
 }
 
 /// The result of a [`Task`].
@@ -141,8 +153,7 @@ async fn evaluate(node: &RulesHandle, workspace: &Arc<Workspace>, group: &Arc<Gr
         Some(memory) => memory.tracker,
         None => {
             let outputs: Vec<&Output> = group.compiled.iter().map(|rule| &rule.output).chain(&task.retired).collect();
-            let slots = if task.has_gaps { i64::MAX } else { SLOTS_READ };
-            let live = read_live_series(node, &workspace.record, outputs, task.last, slots, time_ms.saturating_sub(1)).await?;
+            let live = read_live_series(node, &workspace.record, outputs, task.last, task.behind_ms, time_ms.saturating_sub(1)).await?;
             let group = Arc::clone(group);
             node.local.compute(move || Tracker::recover(&group, live)).await.map_err(Failure::unavailable)?
         }
@@ -156,7 +167,7 @@ async fn evaluate(node: &RulesHandle, workspace: &Arc<Workspace>, group: &Arc<Gr
         &group.definition,
     );
     let querier = querier.with_barriers(&writer.barriers);
-    let mut run = Run { node, workspace, group, task, querier, room_bytes: task.alerts_room_bytes };
+    let mut run = Run { node, workspace, group, task, querier, room_bytes: task.alerts_room_bytes, turn: None };
     let mut results = vec![RuleResult::default(); group.compiled.len()];
     for (place, &index) in group.stages.iter().flat_map(|stage| stage.iter().enumerate()) {
         // A stage reads the results of the earlier ones.
@@ -164,6 +175,11 @@ async fn evaluate(node: &RulesHandle, workspace: &Arc<Workspace>, group: &Arc<Gr
             writer.flush().await?;
         }
         let (began, result) = (Instant::now(), &mut results[index]);
+        run.turn = task.turns.get(&index);
+        if run.turn.is_some_and(RuleTurn::is_idle) {
+            tracker.keep(index);
+            continue;
+        }
         if task.skipped.contains(&index) {
             tracker.keep(index);
             result.stats.is_skipped = true;
@@ -174,9 +190,15 @@ async fn evaluate(node: &RulesHandle, workspace: &Arc<Workspace>, group: &Arc<Gr
             continue;
         }
         match run.rule(index, &mut durations[index], result).await {
-            Ok(samples) => {
+            Ok(Outcome { samples, stale, .. }) => {
                 result.stats.samples_written = samples.len() as u64;
-                let ended = tracker.advance(index, &samples);
+                let ended = match run.series_of_some_alerts(index, &result.changes) {
+                    Some(series) => {
+                        tracker.replace(index, series);
+                        stale
+                    }
+                    None => tracker.advance(index, &samples),
+                };
                 result.stats.duration = began.elapsed();
                 writer.push(index, samples, ended).await?;
             }
@@ -192,7 +214,7 @@ async fn evaluate(node: &RulesHandle, workspace: &Arc<Workspace>, group: &Arc<Gr
     for (index, result) in results.iter_mut().enumerate() {
         result.stats.error = result.stats.error.take().or_else(|| writer.errors.remove(&index));
     }
-    let memory = Memory { slot: task.slot, version: task.version, tracker, durations, expires: Instant::now() + 3 * interval };
+    let memory = Memory { slot: task.cursor_after(), version: task.version, tracker, durations, expires: Instant::now() + 3 * interval };
     node.rule_cache.with(id, |cache| cache.memories.insert(task.group.clone(), memory));
     Ok(results)
 }
@@ -216,11 +238,21 @@ struct Run<'a> {
     querier: Querier<'a>,
     /// By how much the alerts may still grow.
     room_bytes: usize,
+    /// That of the current rule.
+    turn: Option<&'a RuleTurn>,
 }
 
 impl Run<'_> {
-    /// Evaluates one rule and returns the samples to write.
-    async fn rule(&mut self, index: usize, query_time: &mut Duration, result: &mut RuleResult) -> Result<Vec<Sample>, Failure> {
+    /// Returns the series that an alerting rule has after `changes`, if some of its alerts may have been left out.
+    fn series_of_some_alerts(&self, index: usize, changes: &[Change]) -> Option<Vec<Labels>> {
+        let rule = Some(&self.group.definition.rules[index]).filter(|rule| rule.kind == RuleKind::Alerting && self.turn.is_some())?;
+        let mut alerts = Arc::unwrap_or_clone(self.task.alerts.get(&self.group.compiled[index].key).cloned().unwrap_or_default().0);
+        changes.iter().for_each(|change| _ = alerts.apply(change.clone()));
+        Some(alerts.series(rule))
+    }
+
+    /// Evaluates one rule and returns what to write.
+    async fn rule(&mut self, index: usize, query_time: &mut Duration, result: &mut RuleResult) -> Result<Outcome, Failure> {
         let (rule, compiled) = (&self.group.definition.rules[index], &self.group.compiled[index]);
         let queried = self.querier.run(&compiled.text, &compiled.expr, *query_time).await;
         (*query_time, result.stats.samples_read) = (queried.duration, queried.samples_read);
@@ -229,11 +261,11 @@ impl Run<'_> {
             let (group, is_small) = (Arc::clone(self.group), samples.len() <= INLINE_SERIES_MAX);
             let record = move || group.definition.rules[index].record(samples, group.definition.limit);
             let recorded = if is_small { record() } else { self.node.local.compute(record).await.map_err(Failure::unavailable)? };
-            return recorded.map_err(Failure::rule);
+            return recorded.map(|samples| Outcome { samples, ..Outcome::default() }).map_err(Failure::rule);
         }
         let alerts = self.task.alerts.get(&compiled.key).cloned().unwrap_or_default().0;
         if samples.is_empty() && alerts.is_empty() {
-            return Ok(Vec::new());
+            return Ok(Outcome::default());
         }
         let mut outcome = self.restoring_transition(index, &alerts, samples.into(), *query_time, &mut result.stats).await?;
         if let Some(error) = outcome.error.as_ref().filter(|_| outcome.changes.is_empty()) {
@@ -241,8 +273,9 @@ impl Run<'_> {
         }
         self.reserve(&alerts, &outcome.changes)?;
         inherit::settle(&alerts, &mut outcome.changes);
-        (result.changes, result.stats.error) = (outcome.changes, outcome.error.map(|error| error.to_string()));
-        Ok(outcome.samples)
+        result.changes = std::mem::take(&mut outcome.changes);
+        result.stats.error = outcome.error.take().map(|error| error.to_string());
+        Ok(outcome)
     }
 
     /// Computes the changes of a rule's alerts, and again if some of the new ones continue those of Prometheus.
@@ -309,12 +342,14 @@ impl Run<'_> {
                 (expansion.clone(), Arc::clone(&settings), std::mem::take(known));
             let (time_ms, limit, external_url) = (self.task.slot.slot_ms, self.group.definition.limit, self.task.external_url.clone());
             let slot = self.node.rule_templates.acquire(&self.workspace.record.id).await;
+            let turn = self.turn.cloned();
             let expand = move || {
                 let (_slot, wanted) = (slot, RefCell::new(BTreeSet::new()));
                 let query = |text: &str| look_up(&results, &mut wanted.borrow_mut(), queries_max, text);
                 let external_labels = &settings.external_labels;
                 let evaluation = Evaluation { time_ms, limit, external_labels, external_url: &external_url, query: &query };
-                let outcome = alerts.evaluate(&rule, &samples, &evaluation);
+                let outcome =
+                    alerts.evaluate_some(&rule, &samples, &evaluation, &|labels| treatment(turn.as_ref(), &alerts, labels, time_ms));
                 (outcome, wanted.into_inner(), results)
             };
             let (outcome, wanted, returned) = base::task::evaluating(expand).await.map_err(Failure::unavailable)?;
@@ -353,6 +388,13 @@ impl Run<'_> {
         self.room_bytes = (self.room_bytes + freed).checked_sub(added).ok_or_else(exceeded)?;
         Ok(())
     }
+}
+
+fn treatment(turn: Option<&RuleTurn>, alerts: &RuleState, labels: &Labels, slot_ms: model::Timestamp) -> Treatment {
+    let Some(turn) = turn else { return Treatment::Evaluate };
+    let Some(turn) = turn.of(labels).filter(|_| alerts.is_due(labels, slot_ms)) else { return Treatment::Leave };
+    let fired_ms = turn.keeps_fired_by_ms.and_then(|_| alerts.find(labels)?.lifecycle.fired_at_ms);
+    if fired_ms.is_some() && fired_ms <= turn.keeps_fired_by_ms { Treatment::Keep } else { Treatment::Evaluate }
 }
 
 /// Returns the result of a template's query, or adds the query to `wanted`. The error stays only if it is never run.

@@ -7,7 +7,7 @@ use crate::detours::{Detours, watch_attempt};
 use crate::group::{Leader, post_alerts_through};
 use crate::log::{Level, Log};
 use crate::{RulesHandle, metrics};
-use alerting::rules::Alert;
+use alerting::rules::{Alert, FiringPeriod};
 use db_client::CallError;
 use meta::state::WorkspaceRecord;
 use model::time::format_time;
@@ -29,6 +29,10 @@ use tokio::time::Instant;
 pub(super) const QUEUE_ALERTS_MAX: usize = 10_000;
 const QUEUE_BYTES_MAX: usize = 32 << 20;
 const BATCH_ALERTS_MAX: usize = 256;
+/// How long a new leader shows a late alert that its predecessor may not have sent.
+const UNCONFIRMED_SHOWN_MS: i64 = 35_000;
+/// A greater step back in time is one of the clocks.
+const STEP_BACK_MS_MIN: i64 = 60_000;
 /// How long a failed request counts if no other follows.
 const FAILURE_LIFETIME: Duration = Duration::from_secs(300);
 
@@ -82,11 +86,48 @@ impl Queue {
     }
 }
 
-/// The slots at which the alerts of one group were last sent, by rule key and alert key.
+/// What the Alertmanagers have been sent of one group.
 #[derive(Debug, Default)]
-pub(super) struct Sent(BTreeMap<(u64, u64), Timestamp>);
+pub(super) struct Sent {
+    /// By rule key and alert key, the time of the last request and what it said.
+    alerts: BTreeMap<(u64, u64), (Timestamp, FiringPeriod)>,
+    /// The time of the last call. It does not go back when an older slot is evaluated.
+    time_ms: Timestamp,
+    /// When a late alert is next announced or ended.
+    due_ms: Option<Timestamp>,
+    /// The announcements that an earlier leader may not have sent, and until when their alerts are shown.
+    unconfirmed: BTreeSet<Timestamp>,
+    unconfirmed_until_ms: Timestamp,
+}
+
+/// An alert as it is sent.
+struct DueAlert<'a> {
+    alert: &'a Alert,
+    period: FiringPeriod,
+    generator_url: &'a str,
+}
 
 impl Sent {
+    /// A new leader cannot know whether the late alerts that were announced after the slot `last_ms` have been sent.
+    pub(super) fn after_failover(rules: &BTreeMap<u64, RuleAlerts>, last_ms: Timestamp, now_ms: Timestamp) -> Self {
+        let notices = || rules.values().flat_map(|rule| rule.alerts.0.alerts()).filter_map(|alert| alert.lifecycle.late);
+        Self {
+            due_ms: notices().next().map(|_| now_ms),
+            unconfirmed: notices().map(|notice| notice.announced_ms).filter(|announced_ms| *announced_ms >= last_ms).collect(),
+            unconfirmed_until_ms: now_ms + UNCONFIRMED_SHOWN_MS,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn due_ms(&self) -> Option<Timestamp> {
+        self.due_ms
+    }
+
+    /// Has the next call send all alerts.
+    pub(super) fn forget(&mut self) {
+        self.alerts.clear();
+    }
+
     /// Queues the alerts that are due after `slot` for each Alertmanager of the workspace.
     pub(super) async fn enqueue(&mut self, node: &Arc<RulesHandle>, leader: &Arc<Leader>, slot: Cursor, rules: BTreeMap<u64, RuleAlerts>) {
         let mut sent = std::mem::take(self);
@@ -100,10 +141,10 @@ impl Sent {
         }
         let resend_ms = millis(node.local.config().rules.resend_delay);
         let work = move || {
-            let valid_until_ms = slot.slot_ms.saturating_add(validity_ms(slot, resend_ms));
             let due = sent.take_due(&rules, slot.slot_ms, resend_ms);
+            let valid_until_ms = sent.time_ms.saturating_add(validity_ms(slot, resend_ms));
             let encode_for = |target: &Arc<Alertmanager>| {
-                let encoded = due.iter().filter_map(|(alert, link)| encode(alert, link, valid_until_ms, &settings, target));
+                let encoded = due.iter().filter_map(|alert| encode(alert, valid_until_ms, &settings, target));
                 let mut queue = Queue::default();
                 let dropped = queue.push(encoded);
                 (target.key(), queue, dropped)
@@ -120,19 +161,36 @@ impl Sent {
         }
     }
 
-    /// Returns the alerts to send with their generator URLs, and forgets alerts that no longer exist.
-    fn take_due<'a>(&mut self, rules: &'a BTreeMap<u64, RuleAlerts>, slot_ms: Timestamp, resend_ms: i64) -> Vec<(&'a Alert, &'a str)> {
-        let (before, mut due) = (std::mem::take(&mut self.0), Vec::new());
+    /// Returns the alerts to send, and forgets alerts that no longer exist.
+    fn take_due<'a>(&mut self, rules: &'a BTreeMap<u64, RuleAlerts>, slot_ms: Timestamp, resend_ms: i64) -> Vec<DueAlert<'a>> {
+        let before = std::mem::take(&mut self.alerts);
+        let time_ms = if self.time_ms - slot_ms < STEP_BACK_MS_MIN { self.time_ms.max(slot_ms) } else { slot_ms };
+        self.time_ms = time_ms;
+        self.due_ms = None;
+        let mut due = Vec::new();
         for (rule, RuleAlerts { generator_url, alerts }) in rules {
             for alert in alerts.0.alerts() {
-                let Some(changed_ms) = alert.lifecycle.resolved_at_ms.or(alert.lifecycle.fired_at_ms) else { continue };
+                let Some(period) = self.period_now(alert) else { continue };
                 let key = (*rule, alert.key());
-                let recent = before.get(&key).copied().filter(|sent_ms| *sent_ms >= changed_ms && slot_ms - sent_ms <= resend_ms);
-                due.extend(recent.is_none().then_some((alert, generator_url.as_str())));
-                self.0.insert(key, recent.unwrap_or(slot_ms));
+                let recent = before.get(&key).filter(|(sent_ms, sent)| *sent == period && (0..=resend_ms).contains(&(time_ms - sent_ms)));
+                due.extend(recent.is_none().then_some(DueAlert { alert, period, generator_url }));
+                self.alerts.insert(key, recent.copied().unwrap_or((time_ms, period)));
             }
         }
         due
+    }
+
+    /// Returns what Alertmanager is to have of an alert now, and notes when that changes. Alertmanager does not shorten an alert by an
+    /// end in the future, so a late incident is sent without one.
+    fn period_now(&mut self, alert: &Alert) -> Option<FiringPeriod> {
+        let period = alert.lifecycle.firing_period()?;
+        let Some(notice) = alert.lifecycle.late else { return Some(period) };
+        let shown_until_ms = if self.unconfirmed.contains(&notice.announced_ms) { self.unconfirmed_until_ms } else { notice.announced_ms };
+        let ends_at_ms = period.ends_at_ms.map(|ends_at_ms| ends_at_ms.max(shown_until_ms));
+        let changes = [Some(notice.announced_ms), ends_at_ms].into_iter().flatten().filter(|change_ms| *change_ms > self.time_ms);
+        self.due_ms = changes.chain(self.due_ms).min();
+        let ends_at_ms = ends_at_ms.filter(|ends_at_ms| *ends_at_ms <= self.time_ms);
+        (notice.announced_ms <= self.time_ms).then_some(FiringPeriod { ends_at_ms, ..period })
     }
 }
 
@@ -142,14 +200,15 @@ pub(super) fn validity_ms(slot: Cursor, resend_ms: i64) -> i64 {
 }
 
 /// Returns an alert as Alertmanager's API takes it, unless a relabel rule drops it.
-fn encode(alert: &Alert, generator_url: &str, valid_until_ms: Timestamp, settings: &Settings, target: &Alertmanager) -> Option<String> {
+fn encode(due: &DueAlert<'_>, valid_until_ms: Timestamp, settings: &Settings, target: &Alertmanager) -> Option<String> {
+    let DueAlert { alert, period, generator_url } = *due;
     let labels = Labels::from_pairs(settings.external_labels.iter().chain(&alert.labels));
     let labels = target.relabel.iter().try_fold(labels, |labels, relabel| relabelled(labels, relabel))?;
     let body = json!({
         "labels": labels.iter().collect::<BTreeMap<_, _>>(),
         "annotations": alert.annotations,
-        "startsAt": format_time(alert.lifecycle.fired_at_ms?),
-        "endsAt": format_time(alert.lifecycle.resolved_at_ms.unwrap_or(valid_until_ms)),
+        "startsAt": format_time(period.starts_at_ms),
+        "endsAt": format_time(period.ends_at_ms.unwrap_or(valid_until_ms)),
         "generatorURL": generator_url,
     });
     Some(body.to_string())
@@ -304,10 +363,13 @@ async fn post_to(node: &RulesHandle, target: &Alertmanager, workspace: &str, bod
 mod tests {
     use super::*;
     use crate::evaluator::SharedAlerts;
-    use alerting::rules::{Change, Lifecycle, RuleState};
+    use alerting::rules::{Change, LateNotice, Lifecycle, RuleState};
 
     fn rules(fired_at_ms: Option<i64>, resolved_at_ms: Option<i64>) -> BTreeMap<u64, RuleAlerts> {
-        let lifecycle = Lifecycle { active_at_ms: 0, fired_at_ms, resolved_at_ms, keep_firing_since_ms: None };
+        rules_with(Lifecycle { fired_at_ms, resolved_at_ms, ..Lifecycle::default() })
+    }
+
+    fn rules_with(lifecycle: Lifecycle) -> BTreeMap<u64, RuleAlerts> {
         let mut state = RuleState::default();
         state.apply(Change::Put(Alert {
             labels: Labels::from_pairs([("a", "b")]),
@@ -325,6 +387,18 @@ mod tests {
         let steps = [(0, &pending), (10, &firing), (70, &firing), (80, &firing), (90, &resolved), (100, &resolved), (110, &again)];
         let mut sent = Sent::default();
         assert_eq!(steps.map(|(slot_ms, rules)| sent.take_due(rules, slot_ms, 60).len()), [0, 1, 0, 1, 1, 0, 1]);
+    }
+
+    #[test]
+    fn a_late_incident_is_sent_as_firing_from_its_announcement_until_it_has_been_shown() {
+        let late = Some(LateNotice { announced_ms: 100, starts_at_ms: 10, shown_until_ms: 135 });
+        let rules = rules_with(Lifecycle { fired_at_ms: Some(10), resolved_at_ms: Some(60), late, ..Lifecycle::default() });
+        let step = |sent: &mut Sent, time_ms| (sent.take_due(&rules, time_ms, 600).first().map(|due| due.period.ends_at_ms), sent.due_ms());
+        let mut sent = Sent::default();
+        let expected = [(None, Some(100)), (Some(None), Some(135)), (None, Some(135)), (Some(Some(135)), None), (None, None)];
+        assert_eq!([96, 100, 120, 135, 130].map(|time_ms| step(&mut sent, time_ms)), expected);
+        assert_eq!(step(&mut Sent::after_failover(&rules, 110, 500), 500), (Some(Some(135)), None));
+        assert_eq!(step(&mut Sent::after_failover(&rules, 90, 500), 500), (Some(None), Some(500 + UNCONFIRMED_SHOWN_MS)));
     }
 
     #[test]

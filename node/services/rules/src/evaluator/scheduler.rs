@@ -45,7 +45,12 @@ impl Volatile {
             || (stats.peek().is_some() && stats.all(|rule| rule.error.is_some()))
     }
 
-    /// Whether a group is behind because it waits for samples.
+    /// The number of rules of which at least one alert, or the whole result, waits for samples.
+    pub(super) fn waiting_rules(&self) -> usize {
+        self.groups.lock().values().map(|group| group.progress.waits.len()).sum()
+    }
+
+    /// Whether a rule has waited for samples for longer than senders usually lag.
     pub(crate) fn is_waiting(&self) -> bool {
         self.groups.lock().values().any(|group| group.progress.is_overdue)
     }
@@ -103,6 +108,7 @@ struct RuleCount<'a>(&'a str);
 impl Drop for RuleCount<'_> {
     fn drop(&mut self) {
         metrics::set_rules(self.0, 0);
+        metrics::set_waiting_rules(self.0, 0);
     }
 }
 

@@ -17,10 +17,10 @@ const OVERRUN_LAG_MS_MAX: i64 = 60_000;
 
 /// The times at which a group is evaluated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Schedule {
+pub(crate) struct Schedule {
     pub(super) interval_ms: i64,
     phase_ms: i64,
-    query_offset_ms: i64,
+    pub(super) query_offset_ms: i64,
 }
 
 impl Schedule {
@@ -45,12 +45,6 @@ impl Schedule {
     /// Returns the last time, not after `time_ms`, that the samples of a slot have.
     pub(super) fn sample_at(self, time_ms: Timestamp) -> Timestamp {
         slot_at(time_ms, self.interval_ms, self.phase_ms - self.query_offset_ms % self.interval_ms)
-    }
-
-    /// Skips the slots up to `time_ms`, and counts them as missed.
-    pub(super) fn after(self, time_ms: Timestamp, (slot, missed): (Cursor, u64)) -> (Cursor, u64) {
-        let slot_ms = slot.slot_ms.max(self.at(time_ms).slot_ms + self.interval_ms);
-        (Cursor { slot_ms, ..slot }, missed + ((slot_ms - slot.slot_ms) / self.interval_ms).unsigned_abs())
     }
 
     /// Returns the slot that follows `last`, which may lie in the future, and how many slots are skipped for it.
@@ -87,12 +81,6 @@ mod tests {
         assert_eq!(next(10, 1000, false), (400, 39));
         assert_eq!(next(600, 6000, false), (2400, 3));
         assert_eq!(next(7200, 22_000, false), (21_600, 2));
-    }
-
-    #[test]
-    fn slots_before_a_time_count_as_missed() {
-        let schedule = Schedule { interval_ms: 10, phase_ms: 0, query_offset_ms: 0 };
-        assert_eq!([5, 45].map(|time_ms| schedule.after(time_ms, (schedule.at(10), 1))), [(schedule.at(10), 1), (schedule.at(50), 5)]);
     }
 
     #[test]

@@ -17,7 +17,7 @@ use rule_definitions::definition::{Group, Output};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 /// How many slots are read. More than one, because a rule that fails writes nothing and keeps its series.
-pub(super) const SLOTS_READ: i64 = 5;
+const SLOTS_READ: i64 = 5;
 
 fn selectors(output: &Output) -> Vec<Vec<Matcher>> {
     let names = if output.is_alert { vec![ALERTS, ALERTS_FOR_STATE] } else { vec![output.name.as_str()] };
@@ -33,23 +33,25 @@ fn has_labels_of(output: &Output, series: &Labels) -> bool {
     output.labels.iter().all(|(name, value)| series.get(name).unwrap_or_default() == value)
 }
 
-/// Reads the series of `outputs` that the group wrote in the `slots` up to `last`, and that nobody has continued or ended up to `until_ms`.
+/// Reads the series of `outputs` that the group wrote in the slots up to `last`, and that nobody has continued or ended up to `until_ms`.
+/// `behind_ms` is how far its slowest rule is behind `last`, if rules are behind.
 pub(super) async fn read_live_series<'a>(
     node: &RulesHandle,
     workspace: &WorkspaceRecord,
     outputs: impl IntoIterator<Item = &'a Output>,
     last: Cursor,
-    slots: i64,
+    behind_ms: Option<i64>,
     until_ms: Timestamp,
 ) -> Result<BTreeSet<Labels>, Failure> {
     let config = &node.local.config().query;
     let matcher_sets: Vec<_> = outputs.into_iter().collect::<BTreeSet<_>>().into_iter().flat_map(selectors).collect();
     let lookback_ms = millis(config.lookback_delta);
-    let has_expired = until_ms.saturating_sub(last.sample_ms()) > lookback_ms.max(last.interval_ms.saturating_mul(3));
+    let has_expired =
+        behind_ms.is_none() && until_ms.saturating_sub(last.sample_ms()) > lookback_ms.max(last.interval_ms.saturating_mul(3));
     if matcher_sets.is_empty() || has_expired {
         return Ok(BTreeSet::new());
     }
-    let after_ms = last.sample_ms().saturating_sub(last.interval_ms.saturating_mul(slots).min(lookback_ms));
+    let after_ms = last.sample_ms().saturating_sub(last.interval_ms.saturating_mul(SLOTS_READ).min(lookback_ms) + behind_ms.unwrap_or(0));
     let found = node.querier.select(workspace, matcher_sets, after_ms..=until_ms.max(last.sample_ms())).await;
     match found.map_err(Failure::from) {
         Ok(found) => node.local.compute(move || live_series(&found, last)).await.map_err(Failure::unavailable),
@@ -123,6 +125,13 @@ impl Tracker {
             self.previous[rule] = current;
         }
         ended
+    }
+
+    /// Replaces the series of a rule whose stale markers are known otherwise.
+    pub(super) fn replace(&mut self, rule: usize, series: Vec<Labels>) {
+        series.iter().for_each(|series| _ = self.unclaimed.remove(series));
+        self.take_unclaimed(rule);
+        self.previous[rule] = series;
     }
 
     /// Notes that a rule has failed. As in Prometheus, its series end only when it succeeds without them.

@@ -5,7 +5,7 @@ mod publish;
 #[cfg(test)]
 mod tests;
 
-use super::outage::{Outage, RuleGaps, SampleGap};
+use super::outage::{BacklogTimes, Outage, SampleGap};
 use crate::group::WorkspaceState;
 use alerting::rules::{Alert, Change, RuleState};
 use model::Timestamp;
@@ -53,9 +53,12 @@ pub struct State {
     /// The outages of the last hour. Written from feature level 11 on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) outages: Vec<Outage>,
-    /// Up to this time, there was no outage besides `outages`. Written from feature level 11 on, while a slot waits.
+    /// Up to this time, there was no outage besides `outages`. Only feature level 11 writes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     outages_settled_ms: Option<Timestamp>,
+    /// The backlogs that were seen to arrive after those outages. Written from feature level 12 on.
+    #[serde(default, skip_serializing_if = "BacklogTimes::is_empty")]
+    pub(super) backlogs: BacklogTimes,
 }
 
 /// The progress and the alerts of one rule group.
@@ -69,9 +72,12 @@ pub(super) struct GroupState {
     pub(super) outputs: Vec<Output>,
     /// By rule key. Only rules that have alerts are listed.
     pub(super) rules: BTreeMap<u64, RuleAlerts>,
-    /// The slots that rules have skipped because of outages. Written from feature level 11 on.
+    /// The slots that rules have skipped because of outages. Only feature level 11 writes them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) gaps: RuleGaps,
+    pub(super) gaps: BTreeMap<u64, Vec<SampleGap>>,
+    /// By key, the rules that are behind the cursor, with the last slot that all their alerts have had. Written from feature level 12 on.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) waiting: BTreeMap<u64, Timestamp>,
     /// The first parts of a commit that does not fit into one entry.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     staged: Vec<Vec<Edit>>,
@@ -154,6 +160,11 @@ pub enum Edit {
         /// The gaps in its results.
         gaps: Vec<SampleGap>,
     },
+    /// Replaces the rules that are behind the cursor. Written from feature level 12 on.
+    SetWaiting {
+        /// By rule key, the last slot that all alerts of the rule have had.
+        rules: BTreeMap<u64, Timestamp>,
+    },
     /// Resolves and removes all alerts of a rule that no longer exists.
     RemoveRule {
         /// The key of the rule.
@@ -208,8 +219,10 @@ pub enum Command {
     },
     /// Replaces the recent outages. Written from feature level 11 on.
     SetOutages(Vec<Outage>),
-    /// Notes that the stored outages are complete up to a time. Written from feature level 11 on.
+    /// Notes that the stored outages are complete up to a time. Only feature level 11 writes it.
     SettleOutages(Timestamp),
+    /// Replaces the times at which the lag of targets last shrank. Written from feature level 12 on.
+    SetBacklogs(BacklogTimes),
     /// Sets the labels that alerts get in the workspace's Alertmanager. Written from feature level 9 on.
     SetExternalLabels {
         /// The revision of the meta state that they were read from.
@@ -249,6 +262,12 @@ impl State {
         cursors().map(|cursor| cursor.slot_ms).max().min(cursors().map(|cursor| cursor.slot_ms.saturating_add(cursor.interval_ms)).min())
     }
 
+    /// Returns the oldest slot that a rule has yet to evaluate.
+    pub(super) fn oldest_pending_ms(&self) -> Option<Timestamp> {
+        let evaluated_ms = |group: &GroupState| group.waiting.values().copied().fold(group.cursor.slot_ms, Timestamp::min);
+        self.groups.values().flat_map(BTreeMap::values).map(|group| evaluated_ms(group).saturating_add(group.cursor.interval_ms)).min()
+    }
+
     /// Returns the time before which no further outage is looked for, or `None` without groups.
     pub(super) fn outages_known_until_ms(&self) -> Option<Timestamp> {
         Some(self.evaluated_until_ms()?.max(self.outages_settled_ms.unwrap_or(Timestamp::MIN)))
@@ -257,10 +276,12 @@ impl State {
     /// Moves cursors and alerts that are after `now_ms` back.
     pub(crate) fn step_back(&mut self, now_ms: Timestamp) {
         self.outages_settled_ms = self.outages_settled_ms.filter(|settled_ms| *settled_ms <= now_ms);
+        self.backlogs = BacklogTimes::default();
         for group in self.groups.values_mut().flat_map(BTreeMap::values_mut) {
             // A commit that was prepared before the step is ignored.
             group.sequence += 1;
             group.staged.clear();
+            group.waiting.clear();
             let Cursor { slot_ms, interval_ms, .. } = group.cursor;
             group.cursor.slot_ms = slot_ms.min(now_ms - (now_ms - slot_ms).rem_euclid(interval_ms.max(1)));
             group.rules.values_mut().for_each(|rule| Arc::make_mut(&mut rule.alerts.0).step_back(now_ms));
@@ -321,6 +342,7 @@ impl GroupState {
             Edit::Alert { rule, change } => self.rules.entry(rule).or_default().change(change, bytes, publication),
             Edit::SetGaps { rule, gaps } if gaps.is_empty() => drop(self.gaps.remove(&rule)),
             Edit::SetGaps { rule, gaps } => drop(self.gaps.insert(rule, gaps)),
+            Edit::SetWaiting { rules } => self.waiting = rules,
             Edit::Rekey { keys } => {
                 let moved: Vec<_> = keys.into_iter().filter_map(|(from, to)| self.rules.remove(&from).map(|rule| (to, rule))).collect();
                 self.rules.extend(moved);
@@ -382,6 +404,10 @@ pub(crate) fn apply(state: &mut WorkspaceState, now_ms: Timestamp, command: Comm
         }
         Command::SettleOutages(time_ms) => {
             state.evaluator.outages_settled_ms = Some(time_ms);
+            Some(Publication::default())
+        }
+        Command::SetBacklogs(backlogs) => {
+            state.evaluator.backlogs = backlogs;
             Some(Publication::default())
         }
         Command::SetExternalLabels { revision, labels } => {

@@ -1,5 +1,6 @@
 //! The health, the cost and the alerts of rules, as the leader reports them to the API.
 
+use super::outage::RuleWait;
 use super::scheduler::Running;
 use super::state::{GroupId, RuleAlerts};
 use crate::RulesHandle;
@@ -37,7 +38,7 @@ pub struct GroupStatus {
     pub duration: Duration,
     /// Why the following slot has to be repeated, if it has.
     pub delay_reason: Option<String>,
-    /// What the following slot waits for after an outage.
+    /// What the group, or the rule of it that is furthest behind, waits for.
     #[serde(default)]
     pub wait_reason: Option<String>,
     /// By rule key.
@@ -53,6 +54,12 @@ pub struct RuleStatus {
     pub state: Option<AlertState>,
     /// Its pending and firing alerts, ordered by their labels.
     pub alerts: Vec<Alert>,
+    /// What it waits for after an outage, with all or some of its alerts.
+    #[serde(default)]
+    pub wait_reason: Option<String>,
+    /// The last slot of those alerts.
+    #[serde(default)]
+    pub slot_ms: Option<Timestamp>,
 }
 
 /// What one evaluation of a rule cost, and why it failed.
@@ -60,7 +67,7 @@ pub struct RuleStatus {
 pub struct RuleStats {
     /// Why it failed.
     pub error: Option<String>,
-    /// Whether it was skipped, because an outage has left a gap in its input.
+    /// Whether it was skipped, because samples that it reads are still being imported.
     #[serde(default)]
     pub is_skipped: bool,
     /// The time of its queries and templates.
@@ -77,8 +84,11 @@ pub(super) struct Progress {
     pub(super) slot_ms: Option<Timestamp>,
     pub(super) duration: Duration,
     pub(super) delay_reason: Option<String>,
+    /// What the whole group waits for.
     pub(super) wait_reason: Option<String>,
-    /// Whether the slot has waited for longer than senders usually lag.
+    /// By rule key.
+    pub(super) waits: BTreeMap<u64, RuleWait>,
+    /// Whether one of those has waited for longer than senders usually lag.
     pub(super) is_overdue: bool,
     /// By rule key.
     pub(super) stats: BTreeMap<u64, RuleStats>,
@@ -86,25 +96,42 @@ pub(super) struct Progress {
     pub(super) values: BTreeMap<(u64, u64), u64>,
 }
 
+/// What a committed pass adds to the [`Progress`] of a group.
+#[derive(Debug)]
+pub(super) struct PassReport {
+    /// The group's cursor after it.
+    pub(super) slot_ms: Timestamp,
+    pub(super) duration: Duration,
+    /// By rule key. `None` for the rules that took no part.
+    pub(super) stats: BTreeMap<u64, Option<RuleStats>>,
+    pub(super) values: Vec<((u64, u64), u64)>,
+    /// Whether alerts may have been left out.
+    pub(super) is_partial: bool,
+}
+
 impl Progress {
-    /// Returns the progress after a slot has been committed.
-    pub(super) fn after(
-        before: &Self,
-        slot_ms: Timestamp,
-        duration: Duration,
-        stats: BTreeMap<u64, RuleStats>,
-        values: Vec<((u64, u64), u64)>,
-        rules: &BTreeMap<u64, RuleAlerts>,
-    ) -> Self {
+    pub(super) fn after(&self, pass: PassReport, rules: &BTreeMap<u64, RuleAlerts>) -> Self {
+        let is_idle = pass.stats.values().all(Option::is_none);
+        let newest = |(key, stats): (u64, Option<RuleStats>)| Some((key, stats.or_else(|| self.stats.get(&key).cloned())?));
+        let stats: BTreeMap<u64, RuleStats> = pass.stats.into_iter().filter_map(newest).collect();
         // An alert keeps its value while its rule fails or is skipped, and while it fires only because of `keep_firing_for`.
         let is_kept = |(rule, key): (u64, u64)| {
             let has_failed = stats.get(&rule).is_some_and(|stats| stats.error.is_some() || stats.is_skipped);
             let alert = rules.get(&rule).and_then(|rule| rule.alerts.0.get(key));
-            alert.is_some_and(|alert| has_failed || alert.lifecycle.keep_firing_since_ms.is_some())
+            alert.is_some_and(|alert| pass.is_partial || has_failed || alert.lifecycle.keep_firing_since_ms.is_some())
         };
-        let kept = before.values.iter().map(|(key, bits)| (*key, *bits)).filter(|(key, _)| is_kept(*key));
-        let values = kept.chain(values).collect();
-        Self { slot_ms: Some(slot_ms), duration, stats, values, ..Self::default() }
+        let kept = self.values.iter().map(|(key, bits)| (*key, *bits)).filter(|(key, _)| is_kept(*key));
+        let values = kept.chain(pass.values).collect();
+        let duration = if is_idle { self.duration } else { pass.duration };
+        Self {
+            slot_ms: Some(pass.slot_ms),
+            duration,
+            stats,
+            values,
+            waits: self.waits.clone(),
+            is_overdue: self.is_overdue,
+            ..Self::default()
+        }
     }
 
     fn status(&self, alerts: &BTreeMap<u64, RuleAlerts>, has_alerts: bool) -> GroupStatus {
@@ -121,11 +148,17 @@ impl Progress {
                 rule.alerts.sort_by(|a, b| a.labels.cmp(&b.labels));
             }
         }
+        for (key, wait) in &self.waits {
+            let rule = rules.entry(*key).or_default();
+            rule.wait_reason = Some(wait.reason.to_string());
+            rule.slot_ms = Some(wait.evaluated_ms);
+        }
+        let longest_wait = self.waits.values().min_by_key(|wait| wait.slot_ms);
         GroupStatus {
             slot_ms: self.slot_ms,
             duration: self.duration,
             delay_reason: self.delay_reason.clone(),
-            wait_reason: self.wait_reason.clone(),
+            wait_reason: self.wait_reason.clone().or_else(|| longest_wait.map(|wait| wait.reason.to_string())),
             rules,
         }
     }

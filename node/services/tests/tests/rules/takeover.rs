@@ -2,9 +2,6 @@
 
 use super::Ruler;
 use base::config::Replacement;
-use db_client::Metadata;
-use meta::state::StoreReport;
-use meta::{MetaCommand, MetaResponse};
 use model::sample::stale_nan;
 use rules::ImportedHistory;
 use service_tests::{TestNode, sample};
@@ -91,52 +88,33 @@ async fn a_rule_that_waits_for_the_import_keeps_exactly_its_alerts_that_alertman
     }
 }
 
-/// Returns how many rules are up to date 20 s after an outage: one whose window has the gap, and one whose series has vanished in it.
-async fn running_after_an_outage(replacement: Option<Replacement>, peer: Option<StoreReport>) -> usize {
+/// Checks two rules of one group after an outage: one whose window has the gap, and one whose series has vanished in it.
+async fn only_the_rule_with_a_silent_series_waits(replacement: Option<Replacement>) {
     let node = TestNode::start_as(replacement, &["--rules.evaluation-interval=1s"]).await;
     node.services.rules.set_imported_history(ImportedHistory::Complete);
-    let rules = "groups: [{name: a, rules: [{record: a, expr: 'max_over_time(m[5m])'}]}, {name: b, rules: [{record: b, expr: gone}]}]";
-    node.define(Some("n"), rules).await;
-    let scrape = async |names: &[&str]| {
-        for _ in 0..20 {
+    node.define(Some("n"), "groups: [{name: g, rules: [{record: a, expr: gone}, {record: b, expr: 'max_over_time(m[5m])'}]}]").await;
+    let scrape = async |names: &[&str], seconds: u32| {
+        for _ in 0..seconds {
             sleep(Duration::from_secs(1)).await;
             node.write(names.iter().map(|name| sample(name, &[], node.now_ms(), 1.0))).await;
         }
     };
-    let running = async || node.query("last_over_time({__name__=~'a|b'}[5s])").await.len();
-    scrape(&["m", "gone"]).await;
-    assert_eq!(running().await, 2, "before the outage");
-    // The peer joins only now, so that no group is placed on it.
-    if let Some(report) = peer {
-        let response = node.services.db.propose(MetaCommand::RegisterStore { store_id: None, report }).await.unwrap();
-        assert!(matches!(response, MetaResponse::Store { .. }), "{response:?}");
-    }
+    let is_running = async |name: &str| !node.query(&format!("last_over_time({name}[5s])")).await.is_empty();
+    scrape(&["m", "gone"], 20).await;
+    assert_eq!([is_running("a").await, is_running("b").await], [true, true], "before the outage");
     advance(Duration::from_secs(20)).await;
-    scrape(&["m"]).await;
-    running().await
+    scrape(&["m"], 20).await;
+    assert_eq!([is_running("a").await, is_running("b").await], [false, true]);
+    scrape(&["m"], 75).await;
+    assert_eq!(node.query("count_over_time(a[90s]) >= 89").await.len(), 1, "the rule makes up for its wait");
 }
 
 #[tokio::test(start_paused = true)]
-async fn rules_with_windows_or_vanished_series_run_after_an_outage_of_a_sole_server() {
-    assert_eq!(running_after_an_outage(Some(Replacement::default()), None).await, 2);
+async fn after_an_outage_of_a_replacement_only_the_rule_with_a_silent_series_waits() {
+    only_the_rule_with_a_silent_series_waits(Some(Replacement::default())).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn rules_with_windows_or_vanished_series_are_held_after_an_outage_of_another_node() {
-    assert_eq!(running_after_an_outage(None, None).await, 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn rules_with_windows_or_vanished_series_are_held_after_an_outage_of_a_replacement_with_a_peer() {
-    // The peer has no address, so it is never dialed and never becomes a voter.
-    let report = StoreReport {
-        incarnation: "peer".to_owned(),
-        name: "peer".to_owned(),
-        zone: String::new(),
-        rpc_address: String::new(),
-        http_address: String::new(),
-        level: meta::LEVEL,
-        groups_max: 0,
-    };
-    assert_eq!(running_after_an_outage(Some(Replacement::default()), Some(report)).await, 0);
+async fn after_an_outage_of_any_other_node_only_the_rule_with_a_silent_series_waits() {
+    only_the_rule_with_a_silent_series_waits(None).await;
 }

@@ -4,9 +4,10 @@
 //! their expression. Only the rules that remain are matched by order.
 
 use super::Driver;
+use crate::evaluator::commit::commit;
 use crate::evaluator::orphans::KEY_DISTANCE_MAX;
 use crate::evaluator::scheduler::Assignment;
-use crate::evaluator::state::Edit;
+use crate::evaluator::state::{Commit, Edit};
 use db_client::CallError;
 use meta::LEVEL_RULE_ALERTS;
 use rule_definitions::definition::Group;
@@ -28,7 +29,7 @@ impl Driver {
             let (before, after) = (self.aligned.as_ref().map(|group| self.links(group)).unwrap_or_default(), self.links(&assignment.group));
             let edits = plan(&self.stored_links(), &before, &after);
             if !edits.is_empty() {
-                self.commit(revision, sequence, cursor, edits).await?;
+                commit(&self.leader, Commit { group: self.id.clone(), sequence, revision, cursor, staged: 0, edits }).await?;
                 // The cursor has not changed, so it does not show whether the commit was applied.
                 if !plan(&self.stored_links(), &Links::new(), &after).is_empty() {
                     return Err(CallError::unavailable("the alerts of the group changed during an edit"));

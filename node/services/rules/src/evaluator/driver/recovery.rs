@@ -2,36 +2,68 @@
 
 use super::Driver;
 use crate::evaluator::executor::Task;
-use crate::evaluator::outage::{Outage, SlotPlan, SlotWait};
-use crate::evaluator::state::{Cursor, Edit};
+use crate::evaluator::outage::{Gate, GroupPosition, Outage, Pass, RuleCursors, RuleWait, SlotWait};
+use crate::evaluator::state::Edit;
 use crate::evaluator::status::Progress;
 use alerting::rules::{Alert, AlertState, Change};
-use meta::LEVEL_OUTAGES;
+use db_client::CallError;
+use meta::LEVEL_WAITING_ALERTS;
 use model::Timestamp;
+use model::time::duration;
 use rule_definitions::definition::Group;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 const POLL: Duration = Duration::from_secs(1);
+/// The least pause between two plans of a group that waits for other groups.
+const POLL_MIN: Duration = Duration::from_millis(50);
 /// A failover or an impaired node delays a slot by at most this much.
 const FAILOVER_MS_MAX: i64 = 15_000;
 
 impl Driver {
-    /// Reports why `slot` waits, and pauses until that may have changed.
-    pub(super) async fn hold(&mut self, wait: SlotWait, slot: Cursor, now_ms: Timestamp) {
-        let is_overdue = now_ms - slot.slot_ms > FAILOVER_MS_MAX;
-        self.report(|progress| Progress { wait_reason: Some(wait.to_string()), is_overdue, delay_reason: None, ..progress.clone() });
-        self.attempted_ms = None;
-        // An external Alertmanager resolves an alert that is not repeated.
-        let rules = self.read(|state| state.rules.clone()).unwrap_or_default();
-        if is_overdue && self.leader.evaluator().recovery.notification_hold().is_none() {
-            self.held.enqueue(&self.node, &self.leader, Cursor { slot_ms: now_ms, ..slot }, rules).await;
+    /// Returns the next pass. If none is due, waits until that may have changed.
+    pub(super) async fn next_pass(&mut self, gate: &Gate<'_>, position: GroupPosition) -> Result<Option<Pass>, CallError> {
+        let GroupPosition { last, next, now_ms, .. } = position;
+        // The clocks have gone back.
+        if self.passed_ms > last.slot_ms {
+            self.cursors = Arc::default();
+            self.passed_ms = last.slot_ms;
         }
-        let SlotWait::Group { id, sequence } = wait else { return tokio::time::sleep(POLL).await };
-        let has_advanced = || self.leader.read(|state| state.evaluator.group(&id).is_none_or(|group| group.sequence != sequence));
-        let mut changes = self.leader.watch();
-        let _ = tokio::time::timeout(POLL, async { while !has_advanced() && changes.changed().await.is_ok() {} }).await;
+        let is_due = next.slot_ms <= now_ms;
+        if self.cursors.is_empty() && (gate.outages.is_empty() || !is_due) {
+            self.leader.evaluator().recovery.publish(&self.id, BTreeMap::new());
+            self.report_waits(BTreeMap::new(), now_ms);
+            if !is_due {
+                self.wait(duration(next.slot_ms - now_ms), last).await;
+            }
+            return Ok(is_due.then(|| Pass { slot: next, ..Pass::default() }));
+        }
+        let plan = gate.plan(&self.cursors, position).await?;
+        let recovery = &gate.leader.evaluator().recovery;
+        let progressed = recovery.progressed.notified();
+        recovery.store_backlogs(gate.node, gate.leader).await?;
+        self.cursors = Arc::new(plan.cursors);
+        let awaits_rules = plan.waits.values().any(|wait| wait.reason == SlotWait::Producer);
+        self.report_waits(plan.waits, now_ms);
+        if plan.pass.is_none() {
+            let until_next = duration(position.schedule.at(now_ms).slot_ms + next.interval_ms - now_ms);
+            tokio::select! {
+                biased;
+                () = progressed, if awaits_rules => tokio::time::sleep(POLL_MIN).await,
+                () = self.wait(until_next.min(POLL), last) => {}
+            }
+        }
+        Ok(plan.pass)
+    }
+
+    fn report_waits(&mut self, waits: BTreeMap<u64, RuleWait>, now_ms: Timestamp) {
+        let was_waiting = std::mem::replace(&mut self.is_waiting, !waits.is_empty());
+        if was_waiting || self.is_waiting {
+            let is_overdue = waits.values().any(|wait| now_ms - wait.slot_ms > FAILOVER_MS_MAX);
+            self.report(|progress| Progress { waits, is_overdue, delay_reason: None, ..progress.clone() });
+            crate::metrics::set_waiting_rules(self.leader.workspace(), self.leader.evaluator().waiting_rules());
+        }
     }
 
     /// Records an outage if a slot, whose last evaluation `took` so long, was held up for longer than by a failover. This finds the
@@ -44,39 +76,44 @@ impl Driver {
         }
     }
 
-    /// Whether all nodes can skip rules and store their gaps.
+    /// Whether all nodes can store how far rules are, and keep late alerts firing.
     pub(super) fn is_upgraded(&self) -> bool {
-        self.node.metadata.view().get().level >= LEVEL_OUTAGES
+        self.node.metadata.view().get().level >= LEVEL_WAITING_ALERTS
     }
 
-    /// Adapts a task to the plan. Returns the edits that precede those of its results.
-    pub(super) fn follow(&self, plan: &SlotPlan, group: &Group, task: &mut Task) -> Vec<Edit> {
-        task.skipped.clone_from(&plan.skipped);
-        task.has_gaps = !plan.gaps.is_empty();
-        let mut edits = Vec::new();
-        for (index, rule) in group.compiled.iter().enumerate() {
-            let unseen_ms = plan.missed_ms + if plan.skipped.contains(&index) { task.slot.interval_ms } else { 0 };
-            let Some(alerts) = task.alerts.get_mut(&rule.key).filter(|_| unseen_ms > 0) else { continue };
-            let changes: Vec<Change> = alerts.0.active().filter_map(|alert| postponed(alert, unseen_ms)).collect();
-            for change in changes {
-                Arc::make_mut(&mut alerts.0).apply(change.clone());
-                edits.push(Edit::Alert { rule: rule.key, change });
-            }
-        }
-        if self.is_upgraded() {
-            let stored = self.read(|state| state.gaps.clone()).unwrap_or_default();
-            let changed: BTreeSet<&u64> =
-                stored.keys().chain(plan.gaps.keys()).filter(|rule| stored.get(rule) != plan.gaps.get(rule)).collect();
-            edits.extend(
-                changed.into_iter().map(|rule| Edit::SetGaps { rule: *rule, gaps: plan.gaps.get(rule).cloned().unwrap_or_default() }),
-            );
-        }
-        edits
+    /// Returns the edits that store `cursors`.
+    pub(super) fn cursor_edits(&self, cursors: &RuleCursors) -> Vec<Edit> {
+        let rules = cursors.earliest();
+        let edits = self.read(|state| {
+            let outdated = state.gaps.keys().map(|rule| Edit::SetGaps { rule: *rule, gaps: Vec::new() });
+            outdated.chain((self.is_upgraded() && state.waiting != rules).then_some(Edit::SetWaiting { rules })).collect()
+        });
+        edits.unwrap_or_default()
     }
 }
 
-/// Returns the change that keeps `unseen_ms` from counting towards `for` and `keep_firing_for`.
-fn postponed(alert: &Alert, unseen_ms: i64) -> Option<Change> {
+/// Keeps the slots that alerts have not seen from counting towards `for` and `keep_firing_for`. Changes the alerts of the task, and
+/// returns those changes by the index of the rule.
+pub(super) fn postpone(group: &Group, task: &mut Task) -> BTreeMap<usize, Vec<Change>> {
+    let mut postponed = BTreeMap::new();
+    for (index, rule) in group.compiled.iter().enumerate() {
+        let turn = task.turns.get(&index);
+        let skipped_ms = if task.skipped.contains(&index) { task.slot.interval_ms } else { 0 };
+        let Some(alerts) = task.alerts.get_mut(&rule.key).filter(|_| turn.is_some() || skipped_ms > 0) else { continue };
+        let change = |alert: &Alert| {
+            let unseen_ms = turn.map_or(Some(0), |turn| turn.of(&alert.labels).map(|turn| turn.unseen_ms))? + skipped_ms;
+            (unseen_ms > 0 && alerts.0.is_due(&alert.labels, task.slot.slot_ms)).then(|| later_by(alert, unseen_ms))?
+        };
+        let changes: Vec<Change> = alerts.0.active().filter_map(change).collect();
+        for change in &changes {
+            Arc::make_mut(&mut alerts.0).apply(change.clone());
+        }
+        postponed.insert(index, changes);
+    }
+    postponed
+}
+
+fn later_by(alert: &Alert, unseen_ms: i64) -> Option<Change> {
     let mut lifecycle = alert.lifecycle;
     let since_ms =
         if alert.state() == AlertState::Pending { &mut lifecycle.active_at_ms } else { lifecycle.keep_firing_since_ms.as_mut()? };

@@ -2,13 +2,14 @@
 
 use super::{BACKOFF, Driver, SLEEP_MAX};
 use crate::evaluator::commit::propose;
-use crate::evaluator::stale::{SLOTS_READ, read_live_series};
+use crate::evaluator::stale::read_live_series;
 use crate::evaluator::state::{Command, Cursor};
 use crate::evaluator::status::Progress;
 use crate::evaluator::writer::Writer;
 use db_client::CallError;
 use model::Timestamp;
 use model::time::{duration, millis};
+use std::sync::Arc;
 use tokio::time::Instant;
 
 impl Driver {
@@ -30,7 +31,9 @@ impl Driver {
     pub(super) async fn retire(&mut self) -> Result<(), CallError> {
         let Some(last) = self.read(|state| state.cursor) else { return Ok(()) };
         self.continuity = None;
+        self.cursors = Arc::default();
         self.report(|_| Progress::default());
+        crate::metrics::set_waiting_rules(self.leader.workspace(), self.leader.evaluator().waiting_rules());
         // The last evaluation may have added alerts after the group was removed.
         self.leader.evaluator().orphaned.notify_one();
         // As in Prometheus, a group with another name gets time to continue the series. It starts within two intervals of the last slot.
@@ -57,8 +60,7 @@ impl Driver {
         let Some(workspace) = self.node.metadata.view().workspace(self.leader.workspace()) else { return Ok(()) };
         let outputs = self.read(|state| state.outputs.clone()).unwrap_or_default();
         let until_ms = now_ms.min(last.slot_ms.saturating_add(last.interval_ms.saturating_mul(3))).saturating_sub(last.query_offset_ms);
-        let live =
-            read_live_series(&self.node, &workspace.record, &outputs, last, SLOTS_READ, until_ms).await.map_err(CallError::unavailable)?;
+        let live = read_live_series(&self.node, &workspace.record, &outputs, last, None, until_ms).await.map_err(CallError::unavailable)?;
         let time_ms = last.sample_ms().saturating_add(last.interval_ms).min(until_ms);
         let mut writer = Writer::new(&self.node, &workspace, time_ms, Instant::now() + SLEEP_MAX, false);
         writer.push(0, Vec::new(), live.into_iter().collect()).await.map_err(CallError::unavailable)?;

@@ -1,6 +1,6 @@
 //! Which rules of a workspace read the results of which others.
 
-use super::inputs::{NeededSamples, RuleInput, inputs_of};
+use super::inputs::{RuleInput, inputs_of, needs_series};
 use crate::evaluator::scheduler::Assignment;
 use crate::evaluator::slots::Schedule;
 use crate::evaluator::state::GroupId;
@@ -13,8 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug)]
 pub(super) struct RuleCatalog {
     pub(super) revision: u64,
-    /// Whether the rules run on one node that has taken the place of a Prometheus.
-    pub(super) is_sole_server: bool,
     pub(super) rules: Vec<CatalogRule>,
     /// The rules that write each metric.
     writers: BTreeMap<String, Vec<usize>>,
@@ -26,12 +24,14 @@ pub(super) struct CatalogRule {
     pub(super) key: u64,
     pub(super) schedule: Schedule,
     pub(super) inputs: Vec<RuleInput>,
-    /// `producers[i]` are the rules whose results `inputs[i]` can select.
-    pub(super) producers: Vec<Vec<usize>>,
+    /// The other rules whose results its inputs can select.
+    pub(super) producers: BTreeSet<usize>,
+    /// Whether it is an alerting rule that has no result without series.
+    pub(super) needs_series: bool,
 }
 
 /// Returns the only metric that a selector can match.
-pub(super) fn metric_of(matchers: &[Matcher]) -> Option<&str> {
+fn metric_of(matchers: &[Matcher]) -> Option<&str> {
     matchers.iter().find(|matcher| matcher.name == METRIC_NAME && matcher.op == MatchOp::Equal).map(|matcher| matcher.value.as_str())
 }
 
@@ -57,20 +57,13 @@ impl RuleCatalog {
             let reads_own = sources.is_empty() || sources.iter().any(|source| source == workspace);
             for rule in &group.compiled {
                 let inputs = inputs_of(&rule.expr, lookback_ms);
-                let producers = inputs.iter().map(|input| if reads_own { producers_of(input) } else { Vec::new() }).collect();
-                rules.push(CatalogRule { group: id.clone(), key: rule.key, schedule: *schedule, inputs, producers });
+                let producers =
+                    inputs.iter().filter(|_| reads_own).flat_map(producers_of).filter(|number| *number != rules.len()).collect();
+                let needs_series = rule.output.is_alert && needs_series(&rule.text, &rule.expr);
+                rules.push(CatalogRule { group: id.clone(), key: rule.key, schedule: *schedule, inputs, producers, needs_series });
             }
         }
-        Self { revision, is_sole_server: false, rules, writers }
-    }
-
-    /// Lets rules read windows with a gap in the middle, as Prometheus does. Each restart of a sole server leaves such a gap, which must
-    /// not delay its pages for a whole window.
-    pub(super) fn adapt_to_sole_server(&mut self) {
-        self.is_sole_server = true;
-        for input in self.rules.iter_mut().flat_map(|rule| &mut rule.inputs).filter(|input| input.window.needed == NeededSamples::All) {
-            input.window.needed = NeededSamples::Newest;
-        }
+        Self { revision, rules, writers }
     }
 
     /// Returns the numbers of the rules of a group.
@@ -83,22 +76,18 @@ impl RuleCatalog {
         self.writers.get(metric).into_iter().flatten().any(|number| self.rules[*number].schedule.sample_at(time_ms) == time_ms)
     }
 
-    /// Whether `reader` is `writer`, or reads its results directly or through other rules.
-    pub(super) fn depends_on(&self, reader: usize, writer: usize) -> bool {
-        self.sources_of(reader).contains(&writer)
-    }
-
     /// Whether a rule, or one that it depends on, reads samples that are older than `age_ms`.
     pub(super) fn reads_older_than(&self, reader: usize, age_ms: i64) -> bool {
         let mut inputs = self.sources_of(reader).into_iter().flat_map(|number| &self.rules[number].inputs);
         inputs.any(|input| input.window.start_ms.saturating_add(age_ms) < 0)
     }
 
-    fn sources_of(&self, reader: usize) -> BTreeSet<usize> {
+    /// Returns `reader`, and the rules whose results it reads directly or through other rules.
+    pub(super) fn sources_of(&self, reader: usize) -> BTreeSet<usize> {
         let mut reached = BTreeSet::from([reader]);
         let mut pending = vec![reader];
         while let Some(number) = pending.pop() {
-            pending.extend(self.rules[number].producers.iter().flatten().filter(|producer| reached.insert(**producer)));
+            pending.extend(self.rules[number].producers.iter().filter(|producer| reached.insert(**producer)));
         }
         reached
     }

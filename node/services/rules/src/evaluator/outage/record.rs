@@ -3,14 +3,14 @@
 #[cfg(test)]
 mod tests;
 
-use super::{MEMORY_MS, Outage, Recovery, monitor};
+use super::{MEMORY_MS, Outage, REPLAY_MS_MAX, Recovery, WAIT_MS_MAX};
 use crate::RulesHandle;
 use crate::evaluator::commit::propose;
 use crate::evaluator::state::{Command, State};
 use crate::group::{Leader, outages_seen_by};
 use db_client::CallError;
 use futures::future::join_all;
-use meta::LEVEL_OUTAGES;
+use meta::{LEVEL_OUTAGES, LEVEL_WAITING_ALERTS};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -19,8 +19,6 @@ use tokio::time::Instant;
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
 /// An outage that ends further in the future was recorded before the clocks went back.
 const AHEAD_MS_MAX: i64 = 10_000;
-/// Shorter than any rolling restart, so that some node has seen all the time since the outages were last settled.
-const SETTLE_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(super) struct OutageRecord {
@@ -29,6 +27,8 @@ pub(super) struct OutageRecord {
     compared_at: Option<Instant>,
     ended: Vec<Outage>,
     ongoing: Option<Outage>,
+    /// Whether the last result had outages.
+    is_recovering: bool,
 }
 
 impl Recovery {
@@ -37,74 +37,61 @@ impl Recovery {
         self.record.lock().await.ended.push(outage);
     }
 
-    /// Returns the recent outages in order. `observed` are those of this node's monitor.
+    /// Returns in order the outages that can still affect a slot. `observed` are those of this node's monitor.
     pub(crate) async fn outages(&self, node: &Arc<RulesHandle>, leader: &Leader, observed: &[Outage]) -> Result<Vec<Outage>, CallError> {
         let mut record = self.record.lock().await;
-        let had_outages = !record.ended.is_empty() || record.ongoing.is_some();
+        let stored = leader.read(|state| state.evaluator.outages.clone());
+        let now_ms = leader.now()?;
+        record.ended.extend(&stored);
+        record.ended.retain(|outage| (now_ms - MEMORY_MS..=now_ms + AHEAD_MS_MAX).contains(&outage.end_ms));
         let is_ongoing = observed.last().is_some_and(|outage| outage.end_ms == Outage::ONGOING);
         if record.observed != observed || (is_ongoing && record.compared_at.is_none_or(|at| at.elapsed() >= ASK_INTERVAL)) {
-            let mut confirmed = confirm(node, leader, observed, record.ongoing).await;
+            let mut confirmed = confirm(node, leader, observed, &record).await;
             record.ongoing = confirmed.pop_if(|outage| outage.end_ms == Outage::ONGOING);
             record.ended.extend(confirmed);
             record.observed = observed.to_vec();
             record.compared_at = Some(Instant::now());
         }
-        let now_ms = leader.now()?;
-        let stored = leader.read(|state| state.evaluator.outages.clone());
-        record.ended.extend(&stored);
-        record.ended.retain(|outage| (now_ms - MEMORY_MS..=now_ms + AHEAD_MS_MAX).contains(&outage.end_ms));
         Outage::join(&mut record.ended);
         if record.ended != stored && node.metadata.view().get().level >= LEVEL_OUTAGES {
             propose(leader, Command::SetOutages(record.ended.clone())).await?;
         }
         let mut outages = record.ended.iter().copied().chain(record.ongoing).collect();
         Outage::join(&mut outages);
-        if had_outages && outages.is_empty() {
+        let oldest_ms = outages.first().and_then(|_| leader.read(|state| state.evaluator.oldest_pending_ms()));
+        let since_ms = oldest_ms.unwrap_or(now_ms).min(now_ms - WAIT_MS_MAX) - REPLAY_MS_MAX;
+        outages.retain(|outage| outage.end_ms >= since_ms);
+        let was_recovering = std::mem::replace(&mut record.is_recovering, !outages.is_empty());
+        let backlogs = leader.read(|state| state.evaluator.backlogs.clone());
+        if record.is_recovering && !was_recovering {
+            *self.surveys.backlogs.lock() = backlogs;
+        } else if !record.is_recovering && !backlogs.is_empty() {
+            propose(leader, Command::SetBacklogs(Default::default())).await?;
+        }
+        if was_recovering && !record.is_recovering {
             *self.catalog.lock().await = None;
             self.surveys.clear();
-            self.gaps.lock().clear();
         }
         Ok(outages)
     }
 
-    /// Replicates that there has been no further outage until now. `outages` is the result of [`Self::outages`] for `observed`.
-    ///
-    /// Cursors imply this, but stand still while a slot waits. Nodes forget their observations when they restart, so a rolling restart
-    /// would then look like a continuation of the outage.
-    pub(crate) async fn settle(
-        &self,
-        node: &RulesHandle,
-        leader: &Leader,
-        observed: &[Outage],
-        outages: &[Outage],
-    ) -> Result<(), CallError> {
-        // The time is read first, so that the monitor reports any pause of the process before it.
-        let now_ms = leader.now()?;
-        let is_complete = node.metadata.view().get().level >= LEVEL_OUTAGES
-            && observed.iter().all(|outage| outage.end_ms != Outage::ONGOING)
-            && monitor::outages(node, leader.workspace()) == observed
-            && leader.read(|state| state.evaluator.outages == outages);
-        if is_complete && self.take_turn_to_settle() {
-            propose(leader, Command::SettleOutages(now_ms)).await?;
+    /// Replicates when the lags of targets last shrank, so that a new leader goes on waiting for those backlogs and for no others.
+    pub(crate) async fn store_backlogs(&self, node: &RulesHandle, leader: &Leader) -> Result<(), CallError> {
+        // One group does this for all.
+        let Ok(_record) = self.record.try_lock() else { return Ok(()) };
+        let known = self.surveys.backlogs.lock().clone();
+        let is_newer = leader.read(|state| known.is_newer_than(&state.evaluator.backlogs));
+        if is_newer && node.metadata.view().get().level >= LEVEL_WAITING_ALERTS {
+            propose(leader, Command::SetBacklogs(known)).await?;
         }
         Ok(())
-    }
-
-    /// Returns true once in each [`SETTLE_INTERVAL`], however many groups wait.
-    fn take_turn_to_settle(&self) -> bool {
-        let mut settled_at = self.settled_at.lock();
-        let is_due = settled_at.is_none_or(|at| at.elapsed() >= SETTLE_INTERVAL);
-        if is_due {
-            *settled_at = Some(Instant::now());
-        }
-        is_due
     }
 }
 
 /// Removes the times that are already known, and those in which another node saw that the workspace took writes. The restart or the
 /// isolation of the leader's own node is therefore no outage.
-async fn confirm(node: &Arc<RulesHandle>, leader: &Leader, observed: &[Outage], ongoing: Option<Outage>) -> Vec<Outage> {
-    let suspected = leader.read(|state| suspected_outages(&state.evaluator, observed, ongoing));
+async fn confirm(node: &Arc<RulesHandle>, leader: &Leader, observed: &[Outage], record: &OutageRecord) -> Vec<Outage> {
+    let suspected = leader.read(|state| suspected_outages(&state.evaluator, observed, record));
     if suspected.is_empty() {
         return suspected;
     }
@@ -114,11 +101,13 @@ async fn confirm(node: &Arc<RulesHandle>, leader: &Leader, observed: &[Outage], 
     answers.into_iter().flatten().fold(suspected, |common, seen| intersection(&common, &seen))
 }
 
-/// Returns the parts of the observations about which the replicated state says nothing.
-fn suspected_outages(state: &State, observed: &[Outage], ongoing: Option<Outage>) -> Vec<Outage> {
+/// Returns the parts of the observations about which the replicated state says nothing. They never extend an outage that has ended, so
+/// that a restart does not renew the wait for it.
+fn suspected_outages(state: &State, observed: &[Outage], record: &OutageRecord) -> Vec<Outage> {
     let Some(known_ms) = state.outages_known_until_ms() else { return Vec::new() };
     // Groups with a query offset pass the start of an outage while it lasts.
-    let start_ms = ongoing.map_or(known_ms, |outage| outage.start_ms.min(known_ms));
+    let start_ms = record.ongoing.map_or(known_ms, |outage| outage.start_ms.min(known_ms));
+    let start_ms = record.ended.iter().map(|outage| outage.end_ms + 1).fold(start_ms, i64::max);
     intersection(observed, &[Outage { start_ms, end_ms: Outage::ONGOING }])
 }
 

@@ -3,25 +3,25 @@
 #[cfg(test)]
 mod tests;
 
-use super::inputs::InputWindow;
-use super::{Outage, SampleGap, WAIT_MS_MAX};
+use super::backlog::{Backlog, LATENCY_MS, Lag, STALL_MS};
+use super::scope::TargetScope;
+use super::{BacklogTimes, Outage, SILENCE_MS_MAX, WAIT_MS_MAX};
 use model::Timestamp;
+use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 
-/// A series was live if a sample was due at most this long before an outage. Its sender may have been behind.
-pub(super) const LIVE_MS: i64 = 300_000;
-/// A sample that arrives later than this is part of a backlog.
-const BACKLOG_AGE_MS: i64 = 30_000;
-/// A series that is behind counts as ended when no backlog has arrived for this long.
-const STALL_MS: i64 = 30_000;
-/// A gap before newer samples counts as permanent when no backlog has arrived for this long. A mistake costs only skipped slots.
+/// The samples of this time before an outage show the interval of a series. No interval counts as longer.
+pub(super) const HISTORY_MS: i64 = 300_000;
+/// A series with a longer interval is a rare push, for which nothing waits.
+const STEP_MS_MAX: i64 = 130_000;
+/// A series was punctual if its next sample was due at most this long before an outage.
+const PUNCTUAL_MS: i64 = 20_000;
+/// A series that was further behind counts as ended, and no longer keeps the slots in the outage from being evaluated.
+const LAGGING_MS: i64 = 120_000;
+/// A gap before newer samples counts as permanent after this time, unless it is being filled.
 const FILL_MS: i64 = 10_000;
-/// Writes can succeed this long before the end of an outage is observed.
-const DETECTION_MS: i64 = 10_000;
-/// A sole server waits for the next scrape of a series, but for no longer interval than this.
-const SCRAPE_WAIT_MS_MAX: i64 = 60_000;
-/// The time that it allows for discovery and for the scrape itself, and between the parts of a backlog.
-const SCRAPE_SLACK_MS: i64 = 10_000;
+/// Further targets are only told apart by their job, and beyond twice as many not at all.
+const TARGETS_MAX: usize = 10_000;
 
 /// The time of a stored sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,169 +30,202 @@ pub(super) struct SampleTime {
     pub(super) is_stale: bool,
 }
 
-/// The state of the samples that a window needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Arrival {
-    Complete,
-    Expected,
-    Lost,
+/// Samples that an outage has delayed or lost.
+#[derive(Clone, Copy, Debug)]
+struct Shortfall {
+    from_ms: Timestamp,
+    /// When the wait for them ends if none arrives, and at the latest.
+    silence_end_ms: Timestamp,
+    limit_ms: Timestamp,
 }
 
-/// The result of one read of a selector. Its size does not depend on the number of series.
+/// Which samples the series of one scope have.
 #[derive(Clone, Debug)]
-pub(super) struct Survey {
-    pub(super) outages: Vec<Outage>,
-    /// From the start of the first outage whose backlog may still arrive to the end of the last.
-    recent: Outage,
-    pub(super) read_ms: Timestamp,
-    /// Whether the node has taken the place of a Prometheus alone. Like that, it does not wait for the backoff of senders.
-    pub(super) is_sole_server: bool,
-    /// The number of series that were live, and of those among them that have not reached the end of the outage.
-    pub(super) live: u64,
-    pub(super) behind: u64,
-    /// The earliest time at which the next sample of a live series is due.
-    due_ms: Timestamp,
-    /// The longest interval of a series that is behind.
+pub(super) struct Coverage {
+    /// The earliest sample that is still awaited.
+    pub(super) awaited_ms: Timestamp,
+    /// The times at which the newest due sample of some series is missing.
+    pub(super) gaps: Vec<Range<Timestamp>>,
+    /// The samples nearest to the end of the last outage, on both sides.
+    before_ms: Timestamp,
+    after_ms: Timestamp,
+    /// The longest interval of a series that is not a rare push.
     step_ms: i64,
-    /// The earliest due time of the series that were punctual until the outage and are behind.
-    stopped_ms: Timestamp,
-    /// The number of series that began just after the outage, and the last of their beginnings.
-    begun: u64,
-    begun_ms: Timestamp,
-    gaps: Vec<SampleGap>,
-    /// The old samples now, and at the previous read.
-    old: SampleCount,
-    old_before: SampleCount,
-    /// How many samples there are now up to the time of `old_before`. If there are more than then, a backlog is arriving.
-    old_recounted: u64,
-    /// When a backlog was last seen to arrive before this read, or the time of the first read.
-    progress_before_ms: Timestamp,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
-struct SampleCount {
-    until_ms: Timestamp,
-    samples: u64,
-}
+impl Coverage {
+    const EMPTY: Self =
+        Self { awaited_ms: Timestamp::MAX, gaps: Vec::new(), before_ms: Timestamp::MIN, after_ms: Timestamp::MAX, step_ms: 0 };
 
-impl Survey {
-    /// Begins a survey. `outages` are in order, and `previous` is the last survey of the same ones.
-    pub(super) fn new(outages: &[Outage], read_ms: Timestamp, previous: Option<&Self>) -> Self {
-        let chain = |recent: Outage, next: Outage| {
-            if next.start_ms <= recent.end_ms + WAIT_MS_MAX { Outage { end_ms: next.end_ms, ..recent } } else { next }
-        };
-        let recent = outages.iter().copied().reduce(chain).unwrap_or(Outage { start_ms: 0, end_ms: 0 });
-        Self {
-            outages: outages.to_vec(),
-            recent,
-            read_ms,
-            is_sole_server: false,
-            live: 0,
-            behind: 0,
-            due_ms: Timestamp::MAX,
-            step_ms: 0,
-            stopped_ms: Timestamp::MAX,
-            begun: 0,
-            begun_ms: recent.end_ms,
-            gaps: Vec::new(),
-            old: SampleCount { until_ms: recent.end_ms.max(read_ms - BACKLOG_AGE_MS), samples: 0 },
-            old_before: previous.map(|previous| previous.old).unwrap_or_default(),
-            old_recounted: 0,
-            progress_before_ms: previous.map_or(read_ms, Self::progress_ms),
+    fn add_gap(&mut self, added: Range<Timestamp>) {
+        match self.gaps.iter_mut().find(|gap| gap.start <= added.end && added.start <= gap.end) {
+            Some(gap) => *gap = gap.start.min(added.start)..gap.end.max(added.end),
+            None => self.gaps.push(added),
         }
     }
 
-    /// The times to read. The samples before the outage show the interval of each series.
+    fn merge(&mut self, other: &Self) {
+        self.awaited_ms = self.awaited_ms.min(other.awaited_ms);
+        other.gaps.iter().for_each(|gap| self.add_gap(gap.clone()));
+        self.before_ms = self.before_ms.max(other.before_ms);
+        self.after_ms = self.after_ms.min(other.after_ms);
+        self.step_ms = self.step_ms.max(other.step_ms);
+    }
+
+    /// Returns the time around the end of the last outage in which no series has a sample, if the first scrape has ended it.
+    pub(super) fn pause(&self, outage: Outage) -> Option<Range<Timestamp>> {
+        (self.after_ms <= outage.end_ms + self.step_ms + LATENCY_MS).then_some(self.before_ms..self.after_ms)
+    }
+}
+
+/// The series with one job and one instance.
+#[derive(Clone, Debug)]
+struct TargetSeries {
+    coverage: Coverage,
+    lag: Lag,
+    /// At most one for each outage.
+    shortfalls: Vec<Shortfall>,
+}
+
+impl TargetSeries {
+    fn add_shortfall(&mut self, added: Shortfall, missing_ms: i64, step_ms: i64) {
+        self.lag.missing_ms += missing_ms;
+        self.lag.series += 1;
+        self.lag.from_ms = self.lag.from_ms.min(added.from_ms);
+        self.lag.step_ms = self.lag.step_ms.max(step_ms);
+        let Some(known) = self.shortfalls.iter_mut().find(|known| known.limit_ms == added.limit_ms) else {
+            return self.shortfalls.push(added);
+        };
+        known.from_ms = known.from_ms.min(added.from_ms);
+        known.silence_end_ms = known.silence_end_ms.max(added.silence_end_ms);
+    }
+}
+
+/// One read of a selector that is in progress.
+#[derive(Clone, Debug)]
+pub(super) struct SurveyBuilder {
+    outages: Vec<Outage>,
+    read_ms: Timestamp,
+    /// How far the windows of the reading rules end before their slots. A series that lags by less is punctual for them.
+    offset_ms: i64,
+    targets: BTreeMap<TargetScope, TargetSeries>,
+}
+
+/// The result of one read of a selector. Its size depends on the number of targets, and not on that of series.
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    pub(super) scopes: BTreeMap<TargetScope, Coverage>,
+    /// The targets that are awaited.
+    pub(super) awaited: BTreeMap<TargetScope, Backlog>,
+    pub(super) targets: usize,
+    /// When the last wait ends if nothing more arrives, and at the latest.
+    pub(super) deadline_ms: Timestamp,
+    pub(super) limit_ms: Timestamp,
+}
+
+impl SurveyBuilder {
+    /// `outages` are in order, and have ended.
+    pub(super) fn new(outages: Vec<Outage>, read_ms: Timestamp, offset_ms: i64) -> Self {
+        Self { outages, read_ms, offset_ms, targets: BTreeMap::new() }
+    }
+
+    /// The times to read.
     pub(super) fn range(&self) -> RangeInclusive<Timestamp> {
-        self.outages.first().unwrap_or(&self.recent).start_ms - 2 * LIVE_MS..=self.read_ms.min(self.limit_ms())
+        self.outages.first().map_or(self.read_ms, |first| first.start_ms) - self.offset_ms - HISTORY_MS..=self.read_ms
+    }
+
+    /// Whether the samples that are missing from `from_ms` to `until_ms` can be those that senders had queued because of `outage`.
+    fn is_caused_by(&self, outage: &Outage, from_ms: Timestamp, until_ms: Timestamp) -> bool {
+        until_ms > outage.start_ms - self.offset_ms - PUNCTUAL_MS && from_ms <= outage.end_ms + SILENCE_MS_MAX
+    }
+
+    /// Returns the usual interval of a series, and the longest that it has without an outage.
+    fn intervals_ms(&self, samples: &[SampleTime]) -> (i64, i64) {
+        let intervals = || samples.windows(2).filter(|pair| !pair[0].is_stale).map(|pair| pair[0].time_ms..pair[1].time_ms);
+        let mut lengths: Vec<i64> = intervals().map(|interval| interval.end - interval.start).collect();
+        let Some(middle) = lengths.len().checked_sub(1).map(|last| last / 2) else { return (HISTORY_MS, HISTORY_MS) };
+        let step_ms = (*lengths.select_nth_unstable(middle).1).min(HISTORY_MS);
+        let usual = intervals().filter(|interval| !self.outages.iter().any(|one| self.is_caused_by(one, interval.start, interval.end)));
+        (step_ms, usual.map(|interval| interval.end - interval.start).fold(step_ms, i64::max))
     }
 
     /// Adds one series. Its samples are in order.
-    pub(super) fn add(&mut self, samples: &[SampleTime]) {
-        let (Some(oldest), Some(newest)) = (samples.first(), samples.last()) else { return };
-        let Outage { start_ms, end_ms } = self.recent;
-        let count_until = |until_ms| samples.partition_point(|sample| sample.time_ms <= until_ms) as u64;
-        self.old.samples += count_until(self.old.until_ms);
-        self.old_recounted += count_until(self.old_before.until_ms);
-        if (start_ms.max(end_ms - DETECTION_MS)..=end_ms + self.recent.backoff_ms()).contains(&oldest.time_ms) {
-            self.begun += 1;
-            self.begun_ms = self.begun_ms.max(oldest.time_ms);
+    pub(super) fn add(&mut self, scope: TargetScope, samples: &[SampleTime]) {
+        let (Some(newest), Some(last)) = (samples.last().copied(), self.outages.last().copied()) else { return };
+        let scope = scope.within_limit(self.targets.len(), TARGETS_MAX, |scope| self.targets.contains_key(scope));
+        let empty = TargetSeries { coverage: Coverage::EMPTY, lag: Lag::NONE, shortfalls: Vec::new() };
+        let mut target = self.targets.remove(&scope).unwrap_or(empty);
+        let (step_ms, longest_ms) = self.intervals_ms(samples);
+        let is_frequent = step_ms <= STEP_MS_MAX;
+        let (before, after) = samples.split_at(samples.partition_point(|sample| sample.time_ms <= last.end_ms));
+        target.coverage.merge(&Coverage {
+            before_ms: before.last().map_or(Timestamp::MIN, |sample| sample.time_ms),
+            after_ms: after.first().map_or(Timestamp::MAX, |sample| sample.time_ms),
+            step_ms: if is_frequent { step_ms } else { 0 },
+            ..Coverage::EMPTY
+        });
+        for pair in samples.windows(2).filter(|pair| !pair[0].is_stale && (pair[1].time_ms - pair[0].time_ms) * 2 > longest_ms * 3) {
+            let gap = pair[0].time_ms + step_ms..pair[1].time_ms;
+            let Some(outage) = self.outages.iter().rfind(|outage| self.is_caused_by(outage, gap.start, gap.end)) else { continue };
+            if is_frequent {
+                let silence_end_ms = gap.end.max(outage.end_ms.min(gap.end + SILENCE_MS_MAX)) + FILL_MS;
+                let shortfall = Shortfall { from_ms: gap.start, silence_end_ms, limit_ms: outage.end_ms + WAIT_MS_MAX };
+                target.add_shortfall(shortfall, gap.end - gap.start, step_ms);
+            }
+            target.coverage.add_gap(gap);
         }
-        let Some(step_ms) = median_step_ms(samples).filter(|_| oldest.time_ms <= end_ms) else { return };
-        for pair in samples.windows(2).filter(|pair| !pair[0].is_stale && (pair[1].time_ms - pair[0].time_ms) * 2 > step_ms * 3) {
-            let gap = SampleGap::between(pair[0].time_ms, pair[1].time_ms, step_ms);
-            // A backlog begins with the samples that were on their way when the outage began.
-            let is_caused_by =
-                |outage: &Outage| gap.next_ms > outage.start_ms - BACKLOG_AGE_MS && gap.first_ms <= outage.end_ms + outage.backoff_ms();
-            if self.outages.iter().any(is_caused_by) {
-                gap.add_to(&mut self.gaps);
+        if !newest.is_stale {
+            let due_ms = newest.time_ms + step_ms;
+            let overdue_ms = newest.time_ms + longest_ms;
+            let unfilled = self.outages.iter().rfind(|outage| due_ms >= outage.start_ms - self.offset_ms - LAGGING_MS);
+            if let Some(outage) = unfilled.filter(|outage| overdue_ms <= outage.end_ms) {
+                target.coverage.add_gap(due_ms..outage.end_ms + 1);
+            }
+            if let Some(shortfall) = self.shortfall_at_end(due_ms, overdue_ms).filter(|_| is_frequent) {
+                target.add_shortfall(shortfall, (self.read_ms - LATENCY_MS - due_ms).max(0), step_ms);
             }
         }
-        let due_ms = newest.time_ms + step_ms;
-        if newest.is_stale || due_ms < start_ms - LIVE_MS {
-            return;
-        }
-        self.live += 1;
-        self.due_ms = self.due_ms.min(due_ms);
-        if due_ms <= end_ms.min(self.read_ms) {
-            self.behind += 1;
-            self.step_ms = self.step_ms.max(step_ms);
-            if due_ms >= start_ms - BACKLOG_AGE_MS {
-                self.stopped_ms = self.stopped_ms.min(due_ms);
-            }
-        }
+        self.targets.insert(scope, target);
     }
 
-    fn progress_ms(&self) -> Timestamp {
-        if self.old_recounted > self.old_before.samples { self.read_ms } else { self.progress_before_ms }
-    }
-
-    /// When the wait ends at the latest, under any leader.
-    pub(super) fn limit_ms(&self) -> Timestamp {
-        self.recent.end_ms + WAIT_MS_MAX
-    }
-
-    /// When the wait ends, unless a backlog arrives or a new leader has to watch for one. `None` while the outage lasts.
-    pub(super) fn deadline_ms(&self) -> Option<Timestamp> {
-        let end_ms = Some(self.recent.end_ms).filter(|end_ms| *end_ms != Outage::ONGOING)?;
-        let deadline_ms = if self.is_sole_server {
-            (end_ms + self.step_ms.min(SCRAPE_WAIT_MS_MAX)).max(self.progress_ms()) + SCRAPE_SLACK_MS
-        } else {
-            (end_ms + self.recent.backoff_ms() + self.step_ms).max(self.progress_ms() + STALL_MS)
+    /// Returns what is awaited of a series whose next sample is usually taken at `due_ms`, and always by `overdue_ms`.
+    fn shortfall_at_end(&self, due_ms: Timestamp, overdue_ms: Timestamp) -> Option<Shortfall> {
+        let after = |outage: &Outage, silence_ms: i64| Shortfall {
+            from_ms: due_ms,
+            silence_end_ms: outage.end_ms + silence_ms,
+            limit_ms: outage.end_ms + WAIT_MS_MAX,
         };
-        Some(deadline_ms.min(self.limit_ms()))
-    }
-
-    /// Whether no more samples are waited for.
-    pub(super) fn is_final(&self) -> bool {
-        self.deadline_ms().is_some_and(|deadline_ms| self.read_ms >= deadline_ms)
-    }
-
-    pub(super) fn arrival(&self, window: InputWindow) -> Arrival {
-        let mut gaps = self.gaps.iter().filter(|gap| window.lacks(gap));
-        let may_be_filled = |gap: &SampleGap| self.read_ms < gap.next_ms.max(self.progress_ms()) + FILL_MS;
-        if !self.is_final() && (self.due_ms <= window.end_ms || gaps.clone().any(may_be_filled)) {
-            Arrival::Expected
-        } else if gaps.next().is_some() || self.lacks_ended_series(window) {
-            Arrival::Lost
-        } else {
-            Arrival::Complete
+        // Only the first outage that a series has missed counts, so later ones do not renew the wait.
+        let (earlier, missed) = self.outages.split_at(self.outages.partition_point(|outage| outage.end_ms < overdue_ms));
+        match missed.first().filter(|outage| overdue_ms >= outage.start_ms - self.offset_ms - PUNCTUAL_MS) {
+            Some(outage) => Some(after(outage, SILENCE_MS_MAX)),
+            // It has passed an outage, and may still be catching up.
+            None => earlier.last().filter(|_| overdue_ms + LATENCY_MS < self.read_ms).map(|outage| after(outage, STALL_MS)),
         }
     }
 
-    /// Series that never continued have ended at an unknown time in the outage. If others have replaced them, as with restarted pods,
-    /// the time in between is a gap like any other. Otherwise their sender has died, which rules must see from the end of the outage.
-    fn lacks_ended_series(&self, window: InputWindow) -> bool {
-        let unknown: Range<Timestamp> = self.stopped_ms..self.recent.end_ms;
-        if unknown.is_empty() || self.begun * 2 < self.behind {
-            return unknown.contains(&window.end_ms);
+    /// `previous` is the last survey of the same outages. Without one, `times` shows which backlogs are arriving.
+    pub(super) fn finish(self, previous: Option<&Survey>, times: &BacklogTimes) -> Survey {
+        let mut survey = Survey { targets: self.targets.len(), ..Survey::default() };
+        for (scope, TargetSeries { mut coverage, lag, shortfalls }) in self.targets {
+            // A wait that has ended does not begin again.
+            let backlog = match previous.filter(|previous| previous.scopes.contains_key(&scope)) {
+                Some(previous) => previous.awaited.get(&scope).map(|backlog| backlog.after(lag, self.read_ms)),
+                None => Some(Backlog::new(lag, times.get(scope))),
+            };
+            for (backlog, shortfall) in backlog.iter().flat_map(|backlog| shortfalls.iter().map(move |shortfall| (backlog, shortfall))) {
+                let deadline_ms = backlog.deadline_ms(shortfall.silence_end_ms, &self.outages).min(shortfall.limit_ms);
+                if self.read_ms < deadline_ms {
+                    coverage.awaited_ms = coverage.awaited_ms.min(shortfall.from_ms);
+                    survey.awaited.insert(scope, *backlog);
+                    survey.deadline_ms = survey.deadline_ms.max(deadline_ms);
+                    survey.limit_ms = survey.limit_ms.max(shortfall.limit_ms);
+                }
+            }
+            for wider in scope.enclosing() {
+                survey.scopes.entry(wider).or_insert(Coverage::EMPTY).merge(&coverage);
+            }
         }
-        window.lacks(&SampleGap::between(self.stopped_ms - self.step_ms, self.begun_ms, self.step_ms))
+        survey
     }
-}
-
-fn median_step_ms(samples: &[SampleTime]) -> Option<i64> {
-    let mut steps: Vec<i64> = samples.windows(2).map(|pair| pair[1].time_ms - pair[0].time_ms).collect();
-    let middle = steps.len().checked_sub(1)? / 2;
-    Some(*steps.select_nth_unstable(middle).1)
 }

@@ -1,10 +1,11 @@
 //! Reads the surveys of a workspace's selectors, and shares them between its rule groups.
 
 use super::catalog::RuleCatalog;
-use super::inputs::InputWindow;
-use super::survey::{Arrival, SampleTime, Survey};
-use super::{Outage, WAIT_MS_MAX};
+use super::scope::TargetScope;
+use super::survey::{HISTORY_MS, SampleTime, Survey, SurveyBuilder};
+use super::{BacklogTimes, Outage};
 use crate::RulesHandle;
+use db_client::CallError;
 use db_client::query::{QueryFailure, QueryScope};
 use model::sample::is_stale;
 use model::{Labels, Matcher, Timestamp};
@@ -21,21 +22,36 @@ const PAUSE: Duration = Duration::from_millis(900);
 const PAUSE_FACTOR: u32 = 3;
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 const CONCURRENT_READS: usize = 2;
+/// Rules are evaluated without the survey of a selector whose read takes longer, or fails this often while the shards answer.
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
+const FAILURES_MAX: u32 = 3;
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// One entry for each selector that a rule has had since the oldest remembered outage.
+/// One entry for each selector that a rule has had since the oldest outage that still matters.
 #[derive(Debug)]
 pub(super) struct Surveys {
     entries: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<SurveyEntry>>>>,
     reads: Semaphore,
+    pub(super) backlogs: Mutex<BacklogTimes>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct SurveyEntry {
+    outages: Vec<Outage>,
     survey: Option<Arc<Survey>>,
-    next_read: Option<Instant>,
+    /// When the selector could first be read. For its series, an outage that goes on elsewhere has ended then.
+    first_read_ms: Option<Timestamp>,
+    next_read: Instant,
+    failures: u32,
 }
 
-/// What the surveys for one slot have in common.
+impl SurveyEntry {
+    fn new(outages: &[Outage]) -> Self {
+        Self { outages: outages.to_vec(), survey: None, first_read_ms: None, next_read: Instant::now(), failures: 0 }
+    }
+}
+
+/// What the surveys for one rule group have in common.
 pub(super) struct SurveyRequest<'a> {
     pub(super) node: &'a RulesHandle,
     pub(super) scope: QueryScope,
@@ -43,9 +59,19 @@ pub(super) struct SurveyRequest<'a> {
     pub(super) catalog: Arc<RuleCatalog>,
 }
 
+/// A selector to survey.
+#[derive(Clone, Copy)]
+pub(super) struct SurveySelector<'a> {
+    pub(super) matchers: &'a [Matcher],
+    /// How far its window ends before the slot.
+    pub(super) offset_ms: i64,
+    /// Whether it is read again although none of its series is awaited, because a backlog can bring new ones.
+    pub(super) may_grow: bool,
+}
+
 impl Default for Surveys {
     fn default() -> Self {
-        Self { entries: Mutex::default(), reads: Semaphore::new(CONCURRENT_READS) }
+        Self { entries: Mutex::default(), reads: Semaphore::new(CONCURRENT_READS), backlogs: Mutex::default() }
     }
 }
 
@@ -56,57 +82,87 @@ pub(super) fn selector_text(matchers: &[Matcher]) -> String {
 impl Surveys {
     pub(super) fn clear(&self) {
         self.entries.lock().clear();
+        *self.backlogs.lock() = BacklogTimes::default();
     }
 
-    /// Returns the survey of a selector. It is renewed if `window` has to wait according to the last one.
-    pub(super) async fn get(
-        &self,
-        request: &SurveyRequest<'_>,
-        matchers: &[Matcher],
-        window: InputWindow,
-    ) -> Result<Arc<Survey>, QueryFailure> {
-        let key = request.scope.sources.iter().fold(selector_text(matchers), |key, source| key + " " + &source.record.id);
-        let entry = Arc::clone(self.entries.lock().entry(key).or_default());
+    /// Returns the survey of a selector. One in which samples are awaited is renewed after a pause.
+    pub(super) async fn get(&self, request: &SurveyRequest<'_>, selector: SurveySelector<'_>) -> Result<Arc<Survey>, CallError> {
+        let offset_ms = selector.offset_ms.clamp(0, HISTORY_MS);
+        let key = format!("{} {offset_ms}", selector_text(selector.matchers));
+        let key = request.scope.sources.iter().fold(key, |key, source| key + " " + &source.record.id);
+        let entry = Arc::clone(self.entries.lock().entry(key).or_insert_with(|| Arc::new(SurveyEntry::new(request.outages).into())));
         let mut entry = entry.lock().await;
-        let previous = entry.survey.clone().filter(|survey| survey.outages.ends_with(request.outages));
-        let is_fresh = entry.next_read.is_some_and(|at| Instant::now() < at);
-        // A backlog can bring series that the selector did not have.
-        let may_change = |survey: &Survey| survey.arrival(window) == Arrival::Expected || (survey.live == 0 && !survey.is_final());
-        if let Some(survey) = previous.clone().filter(|survey| is_fresh || !may_change(survey)) {
+        if !entry.outages.ends_with(request.outages) {
+            *entry = SurveyEntry::new(request.outages);
+        }
+        let is_final = |survey: &Survey| entry.failures >= FAILURES_MAX || survey.awaited.is_empty() && !selector.may_grow;
+        if let Some(survey) = entry.survey.clone().filter(|survey| is_final(survey) || Instant::now() < entry.next_read) {
             return Ok(survey);
         }
         let began = Instant::now();
         let _permit = self.reads.acquire().await;
-        let now_ms: Timestamp = request.node.metadata.time().latest();
-        let mut empty = Survey::new(request.outages, now_ms, previous.as_deref());
-        empty.is_sole_server = request.catalog.is_sole_server;
-        let survey = match read(request, matchers, empty.clone()).await {
-            Err(error) if request.outages.iter().all(|outage| now_ms >= outage.end_ms + WAIT_MS_MAX) => {
-                let workspace = &request.scope.workspace.record.id;
-                tracing::warn!(workspace, %error, "cannot find the gaps that an outage has left, so rules are evaluated regardless");
-                empty
+        let now_ms = request.node.metadata.time().latest();
+        let first_read_ms = entry.first_read_ms.unwrap_or(now_ms);
+        let ended = |outage: &Outage| if outage.end_ms == Outage::ONGOING { Outage { end_ms: first_read_ms, ..*outage } } else { *outage };
+        let builder = SurveyBuilder::new(entry.outages.iter().map(ended).collect(), now_ms, offset_ms);
+        let survey = match tokio::time::timeout(READ_TIMEOUT, read(request, selector.matchers, builder)).await {
+            Ok(Ok(builder)) => {
+                entry.failures = 0;
+                self.finish(request, builder, entry.survey.clone()).await?
             }
-            result => result?,
+            failed => {
+                let reason = failed
+                    .as_ref()
+                    .map_or_else(ToString::to_string, |read| read.as_ref().err().map(ToString::to_string).unwrap_or_default());
+                if request.node.querier.is_available(&request.scope, Instant::now() + PROBE_TIMEOUT).await {
+                    entry.failures += if failed.is_err() && entry.failures > 0 { FAILURES_MAX } else { 1 };
+                }
+                if entry.failures < FAILURES_MAX {
+                    return Err(CallError::Unavailable { reason });
+                }
+                let workspace = &request.scope.workspace.record.id;
+                tracing::warn!(workspace, reason, "cannot find the samples that an outage has delayed, so rules do not wait for them");
+                Survey::default()
+            }
         };
-        entry.next_read = Some(Instant::now() + PAUSE_MAX.min(PAUSE + began.elapsed() * PAUSE_FACTOR));
+        entry.first_read_ms = Some(first_read_ms);
+        entry.next_read = Instant::now() + PAUSE_MAX.min(PAUSE + began.elapsed() * PAUSE_FACTOR);
         Ok(Arc::clone(entry.survey.insert(Arc::new(survey))))
+    }
+
+    /// Completes a survey, and notes the targets whose lag has shrunk.
+    async fn finish(
+        &self,
+        request: &SurveyRequest<'_>,
+        builder: SurveyBuilder,
+        previous: Option<Arc<Survey>>,
+    ) -> Result<Survey, CallError> {
+        let times = self.backlogs.lock().clone();
+        let survey =
+            request.node.local.compute(move || builder.finish(previous.as_deref(), &times)).await.map_err(CallError::unavailable)?;
+        let mut times = self.backlogs.lock();
+        for (scope, shrunk_ms) in survey.awaited.iter().filter_map(|(scope, backlog)| Some((*scope, backlog.shrunk_ms?))) {
+            times.note(scope, shrunk_ms);
+        }
+        Ok(survey)
     }
 }
 
-async fn read(request: &SurveyRequest<'_>, matchers: &[Matcher], survey: Survey) -> Result<Survey, QueryFailure> {
-    let range = survey.range();
+async fn read(request: &SurveyRequest<'_>, matchers: &[Matcher], builder: SurveyBuilder) -> Result<SurveyBuilder, QueryFailure> {
+    let range = builder.range();
     let catalog = Arc::clone(&request.catalog);
-    let collector = Arc::new(Mutex::new(SeriesCollector { survey, catalog, labels: Labels::empty(), samples: Vec::new() }));
+    let collector = SeriesCollector { builder: builder.clone(), catalog, labels: Labels::empty(), samples: Vec::new() };
+    let collector = Arc::new(Mutex::new(collector));
     let visitor = Arc::clone(&collector);
     request.node.querier.scan(&request.scope, matchers.to_vec(), range, Arc::new(move |part| visitor.lock().add(part))).await?;
     let mut collector = collector.lock();
     collector.end_series();
-    Ok(collector.survey.clone())
+    Ok(std::mem::replace(&mut collector.builder, builder))
 }
 
 /// Joins the parts of each series, and leaves out the results of the workspace's own rules.
 struct SeriesCollector {
-    survey: Survey,
+    builder: SurveyBuilder,
     catalog: Arc<RuleCatalog>,
     labels: Labels,
     samples: Vec<SampleTime>,
@@ -126,7 +182,7 @@ impl SeriesCollector {
     fn end_series(&mut self) {
         self.samples.sort_unstable();
         if self.samples.last().is_some_and(|newest| !self.catalog.is_result(self.labels.metric_name(), newest.time_ms)) {
-            self.survey.add(&self.samples);
+            self.builder.add(TargetScope::of(&self.labels), &self.samples);
         }
         self.samples.clear();
     }

@@ -80,6 +80,7 @@ pub(super) fn set_external_labels(state: &mut WorkspaceState, now_ms: Timestamp,
         annotations: (*stored.alert.annotations).clone(),
         starts_at_ms: stored.alert.starts_at_ms,
         resolved_at_ms: Some(now_ms),
+        announced_ms: None,
         generator_url: stored.alert.generator_url.clone(),
     });
     let alerts = resolved.chain(firing).collect();
@@ -107,10 +108,12 @@ fn rule_alerts(state: &WorkspaceState, updates: Vec<Update>, now_ms: Timestamp) 
 impl Update {
     fn into_rule_alert(self, labels: BTreeMap<String, String>, now_ms: Timestamp) -> RuleAlert {
         let Self { alert, generator_url, is_firing } = self;
+        let period = alert.lifecycle.firing_period();
         RuleAlert {
             labels,
-            starts_at_ms: alert.lifecycle.fired_at_ms.unwrap_or(alert.lifecycle.active_at_ms),
-            resolved_at_ms: (!is_firing).then(|| alert.lifecycle.resolved_at_ms.unwrap_or(now_ms)),
+            starts_at_ms: period.map_or(alert.lifecycle.active_at_ms, |period| period.starts_at_ms),
+            resolved_at_ms: (!is_firing).then(|| period.and_then(|period| period.ends_at_ms).unwrap_or(now_ms)),
+            announced_ms: alert.lifecycle.late.map(|notice| notice.announced_ms),
             annotations: alert.annotations,
             generator_url,
         }

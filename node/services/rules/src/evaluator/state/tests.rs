@@ -16,7 +16,7 @@ pub(super) fn firing(instance: usize, annotation_bytes: usize) -> Edit {
         labels: Labels::from_pairs([("alertname", "A"), ("instance", instance.to_string().as_str())]),
         annotations: BTreeMap::from([("summary".to_owned(), "x".repeat(annotation_bytes))]),
         value_bits: 0,
-        lifecycle: Lifecycle { active_at_ms: 1, fired_at_ms: Some(2), resolved_at_ms: None, keep_firing_since_ms: None },
+        lifecycle: Lifecycle { active_at_ms: 1, fired_at_ms: Some(2), ..Lifecycle::default() },
     };
     Edit::Alert { rule: 9, change: Change::Put(alert) }
 }
@@ -225,4 +225,21 @@ fn outages_and_gaps_have_golden_bytes_and_leave_no_trace_in_a_checkpoint_when_th
     assert!(stored.contains(&format!(r#""outages":{outages}"#)) && stored.contains(&format!(r#""gaps":{{"9":{gaps}}}"#)), "{stored}");
     let stored = set(2, "[]", "[]");
     assert!(!stored.contains("outages") && !stored.contains("gaps"), "{stored}");
+}
+
+#[test]
+fn waiting_rules_and_late_alerts_have_golden_bytes() {
+    let lifecycle = r#"{"active_at_ms":1,"fired_at_ms":2,"changed_ms":2,"late":{"announced_ms":50,"starts_at_ms":2,"shown_until_ms":50}}"#;
+    let alert = format!(r#"{{"labels":{{"alertname":"A"}},"value_bits":0,"lifecycle":{lifecycle}}}"#);
+    let edits = format!(r#"[{{"alert":{{"rule":9,"change":{{"put":{alert}}}}}}},{{"set_waiting":{{"rules":{{"9":2}}}}}}]"#);
+    let parsed: Vec<Edit> = serde_json::from_str(&edits).unwrap();
+    assert_eq!(serde_json::to_string(&parsed).unwrap(), edits);
+    let mut state = WorkspaceState::default();
+    apply(&mut state, 45, Command::Commit(commit("g", 1, 0, parsed)));
+    apply(&mut state, 45, serde_json::from_str(r#"{"set_backlogs":{"7":40}}"#).unwrap());
+    let stored = serde_json::to_string(&state).unwrap();
+    for part in [lifecycle, r#""waiting":{"9":2}"#, r#""backlogs":{"7":40}"#, r#""received_ms":50"#, r#""is_late":true"#] {
+        assert!(stored.contains(part), "{part} is not in {stored}");
+    }
+    assert_eq!(serde_json::to_string(&serde_json::from_str::<WorkspaceState>(&stored).unwrap()).unwrap(), stored);
 }

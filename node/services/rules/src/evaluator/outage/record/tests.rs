@@ -1,4 +1,4 @@
-use super::{Outage, SETTLE_INTERVAL, intersection, suspected_outages};
+use super::{Outage, OutageRecord, intersection, suspected_outages};
 use crate::evaluator::state::{Command, Commit, Cursor, GroupId, apply};
 use crate::group::WorkspaceState;
 use rand::rngs::StdRng;
@@ -16,35 +16,31 @@ fn waiting_state() -> WorkspaceState {
 }
 
 /// The further outages on which nodes agree that know nothing from before their starts.
-fn agreed(state: &WorkspaceState, starts_ms: &[i64]) -> Vec<Outage> {
+fn agreed(state: &WorkspaceState, record: &OutageRecord, starts_ms: &[i64]) -> Vec<Outage> {
     let unseen = |end_ms: i64| [Outage { start_ms: 0, end_ms }];
-    let suspected = suspected_outages(&state.evaluator, &unseen(starts_ms[0]), None);
+    let suspected = suspected_outages(&state.evaluator, &unseen(starts_ms[0]), record);
     starts_ms.iter().fold(suspected, |common, start_ms| intersection(&common, &unseen(*start_ms)))
 }
 
 #[test]
-fn restarts_during_a_wait_are_an_outage_only_if_all_nodes_were_down() {
+fn restarts_before_the_next_slot_never_extend_an_outage() {
     let mut random = StdRng::seed_from_u64(1);
-    let interval_ms = model::time::millis(SETTLE_INTERVAL);
+    let state = waiting_state();
     for _ in 0..200 {
-        let mut state = waiting_state();
-        let nodes: usize = random.random_range(3..=5);
+        let mut record = OutageRecord { ended: vec![OUTAGE], ..OutageRecord::default() };
+        let nodes: usize = random.random_range(1..=5);
         let mut starts_ms = vec![OUTAGE.end_ms; nodes];
         let mut now_ms = OUTAGE.end_ms;
-        for _ in 0..20 {
-            now_ms += random.random_range(interval_ms..30_000);
-            let settled_ms = now_ms - random.random_range(0..interval_ms);
-            apply(&mut state, now_ms, Command::SettleOutages(settled_ms));
-            state.evaluator = serde_json::from_slice(&serde_json::to_vec(&state.evaluator).unwrap()).unwrap();
+        for _ in 0..10 {
             now_ms += random.random_range(1000..30_000_i64);
-            if random.random_bool(0.1) {
-                starts_ms.fill(now_ms);
-                assert_eq!(agreed(&state, &starts_ms), [Outage { start_ms: settled_ms, end_ms: now_ms }]);
-            } else {
-                let restarted: usize = random.random_range(0..nodes);
-                starts_ms[restarted] = now_ms;
-                assert!(agreed(&state, &starts_ms).is_empty(), "{starts_ms:?}, settled at {settled_ms}");
-            }
+            let restarted: usize = random.random_range(0..nodes);
+            starts_ms[restarted] = now_ms;
+            let before = record.ended.clone();
+            let added = agreed(&state, &record, &starts_ms);
+            record.ended.extend(added);
+            Outage::join(&mut record.ended);
+            assert!(record.ended.starts_with(&before), "{before:?} became {:?}", record.ended);
+            assert_eq!(record.ended.last().map(|outage| outage.end_ms), starts_ms.iter().min().copied());
         }
     }
 }
@@ -53,7 +49,7 @@ fn restarts_during_a_wait_are_an_outage_only_if_all_nodes_were_down() {
 fn a_time_that_was_settled_before_the_clocks_went_back_hides_no_outage() {
     let mut state = waiting_state();
     apply(&mut state, 0, serde_json::from_str(r#"{"settle_outages":9000000}"#).unwrap());
-    assert!(agreed(&state, &[OUTAGE.end_ms]).is_empty());
+    assert!(agreed(&state, &OutageRecord::default(), &[OUTAGE.end_ms]).is_empty());
     state.evaluator.step_back(OUTAGE.start_ms);
-    assert_eq!(agreed(&state, &[OUTAGE.end_ms]), [OUTAGE]);
+    assert_eq!(agreed(&state, &OutageRecord::default(), &[OUTAGE.end_ms]), [OUTAGE]);
 }

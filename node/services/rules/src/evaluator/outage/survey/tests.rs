@@ -1,124 +1,112 @@
-use super::*;
-use crate::evaluator::outage::inputs::{NeededSamples, inputs_of};
+use super::{BacklogTimes, FILL_MS, LATENCY_MS, Outage, SILENCE_MS_MAX, STALL_MS, SampleTime, Survey, SurveyBuilder, TARGETS_MAX};
+use super::{TargetScope, WAIT_MS_MAX};
 use model::Labels;
-use promql::{Budget, MemorySource, Plan, QueryParams, RawSeries};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-const OUTAGE: Outage = Outage { start_ms: 1_000_000, end_ms: 1_600_000 };
+const OUTAGE: Outage = Outage { start_ms: 1_000_000, end_ms: 1_300_000 };
+const READ_INTERVAL_MS: usize = 1000;
 
-/// A sample every ten seconds.
-fn times(seconds: RangeInclusive<i64>) -> Vec<i64> {
-    seconds.step_by(10).map(|second| second * 1000).collect()
+fn scope(job: &str, instance: &str) -> TargetScope {
+    TargetScope::of(&Labels::from_pairs([("job", job), ("instance", instance)].into_iter().filter(|(_, value)| !value.is_empty())))
 }
 
-fn survey(outage: Outage, read_s: i64, previous: Option<&Survey>, series: &[Vec<i64>]) -> Survey {
-    let mut survey = Survey::new(&[outage], read_s * 1000, previous);
-    for times in series {
-        survey.add(&times.iter().map(|time_ms| SampleTime { time_ms: *time_ms, is_stale: false }).collect::<Vec<_>>());
-    }
-    survey
+fn samples(step_ms: i64, is_stored: impl Fn(i64) -> bool) -> Vec<SampleTime> {
+    let times = (0..3_000_000).step_by(step_ms as usize).filter(|time_ms| is_stored(*time_ms));
+    times.map(|time_ms| SampleTime { time_ms, is_stale: false }).collect()
 }
 
-/// Surveys every second from the end of the outage, and returns the first final result.
-fn final_survey(stored: impl Fn(i64) -> Vec<Vec<i64>>) -> Survey {
-    let next = |previous: &Survey| {
-        let now_s = previous.read_ms / 1000 + 1;
-        Some(survey(OUTAGE, now_s, Some(previous), &stored(now_s)))
+/// Reads one series each second after `from_ms`, as a new leader would, and returns when it is no longer awaited.
+fn wait_end_ms(outages: &[Outage], from_ms: i64, times: &BacklogTimes, stored_at: impl Fn(i64) -> Vec<SampleTime>) -> i64 {
+    let mut previous: Option<Survey> = None;
+    let has_ended = |read_ms: &i64| {
+        let mut builder = SurveyBuilder::new(outages.to_vec(), *read_ms, 0);
+        let mut stored = stored_at(*read_ms);
+        stored.retain(|sample| builder.range().contains(&sample.time_ms));
+        builder.add(scope("j", "i"), &stored);
+        let survey = builder.finish(previous.as_ref(), times);
+        previous.insert(survey).awaited.is_empty()
     };
-    std::iter::successors(Some(survey(OUTAGE, 1600, None, &stored(1600))), next).find(Survey::is_final).unwrap()
+    (from_ms..).step_by(READ_INTERVAL_MS).find(has_ended).unwrap()
 }
 
-fn minute_before(end_s: i64) -> InputWindow {
-    InputWindow { start_ms: -60_000, end_ms: 0, needed: NeededSamples::All }.shifted(end_s * 1000)
+fn wait_ms(stored_at: impl Fn(i64) -> Vec<SampleTime>) -> i64 {
+    wait_end_ms(&[OUTAGE], OUTAGE.end_ms, &BacklogTimes::default(), stored_at) - OUTAGE.end_ms
 }
 
 #[test]
-fn the_wait_lasts_while_a_backlog_arrives_and_is_bounded() {
-    let waited_s = |speed: i64| {
-        let stored = |now_s: i64| vec![times(500..=now_s), times(500..=now_s.min(1000 + (now_s - 1600) * speed))];
-        final_survey(stored).read_ms / 1000 - 1600
-    };
-    assert_eq!([0, 1, 100].map(waited_s), [100, 600, 90], "a dead sender, one that never catches up, and a fast one");
-    assert!((300..330).contains(&waited_s(3)), "it catches up after 300 s");
+fn only_a_series_that_was_punctual_and_is_due_is_silent() {
+    let until_outage = |step_ms, lag_ms: i64| wait_ms(|_| samples(step_ms, |time_ms| time_ms < OUTAGE.start_ms - lag_ms));
+    assert_eq!([5000, 15_000, 60_000, 120_000].map(|step_ms| until_outage(step_ms, 5000)), [SILENCE_MS_MAX; 4]);
+    assert_eq!(until_outage(15_000, 60_000), 0, "steady lag");
+    assert_eq!(until_outage(300_000, 0), 0, "a rare push");
+    let mut ended = samples(15_000, |time_ms| time_ms < OUTAGE.start_ms);
+    ended.last_mut().unwrap().is_stale = true;
+    assert_eq!(wait_ms(|_| ended.clone()), 0);
 }
 
 #[test]
-fn a_sole_server_waits_for_one_scrape_of_a_vanished_series_however_long_it_was_down() {
-    for down_s in (130..1000).step_by(90) {
-        for step_s in [1, 15, 60, 120] {
-            let outage = Outage { end_ms: OUTAGE.start_ms + down_s * 1000, ..OUTAGE };
-            let vanished = [3, 2, 1].map(|steps| outage.start_ms - steps * step_s * 1000).to_vec();
-            let found = Survey { is_sole_server: true, ..survey(outage, outage.end_ms / 1000, None, &[vanished]) };
-            assert_eq!(found.deadline_ms(), Some(outage.end_ms + (step_s.min(60) + 10) * 1000));
+fn a_gap_is_awaited_only_briefly_after_the_first_new_sample() {
+    for step_ms in [5000, 15_000, 60_000] {
+        for latency_ms in [0, 4000, 9000] {
+            let is_lost = |time_ms| (OUTAGE.start_ms..OUTAGE.end_ms).contains(&time_ms);
+            let waited_ms = wait_ms(|now_ms| samples(step_ms, |time_ms| time_ms + latency_ms <= now_ms && !is_lost(time_ms)));
+            assert!(waited_ms <= step_ms + FILL_MS, "{waited_ms} ms with the interval {step_ms} and the latency {latency_ms}");
         }
     }
 }
 
 #[test]
-fn ended_series_leave_the_outage_unknown_and_replaced_ones_a_gap() {
-    let arrivals = |survey: Survey| [1000, 1300, 1610, 1700].map(|end_s| survey.arrival(minute_before(end_s)) == Arrival::Complete);
-    assert_eq!(arrivals(final_survey(|_| vec![times(500..=1000)])), [true, false, true, true]);
-    assert_eq!(arrivals(final_survey(|now_s| vec![times(500..=1000), times(1620..=now_s)])), [true, false, false, true]);
-    assert_eq!(arrivals(final_survey(|_| vec![times(500..=900)])), [true; 4], "it ended before the outage");
-}
-
-#[test]
-fn a_series_with_a_stale_marker_or_one_sample_is_not_waited_for() {
-    let mut survey = survey(OUTAGE, 1600, None, &[times(990..=990)]);
-    survey.add(&[980_000, 990_000, 1_000_000].map(|time_ms| SampleTime { time_ms, is_stale: time_ms == 1_000_000 }));
-    assert_eq!(survey.arrival(minute_before(1300)), Arrival::Complete);
-}
-
-#[test]
-fn the_samples_that_were_on_their_way_before_an_outage_are_waited_for_if_newer_ones_arrive_first() {
-    let arrival = |lost_s: i64| {
-        let stored = [times(500..=lost_s - 10), times(lost_s + 10..=1600)].concat();
-        survey(OUTAGE, 1600, None, &[stored]).arrival(minute_before(lost_s + 30))
-    };
-    assert_eq!([980, 900].map(arrival), [Arrival::Expected, Arrival::Complete]);
-}
-
-fn evaluate(text: &str, series: &[Vec<i64>], time_ms: i64) -> String {
-    let raw = series.iter().enumerate().map(|(index, times)| {
-        let values = times.iter().map(|time_ms| (time_ms * time_ms) as f64).collect();
-        RawSeries::floats(Labels::from_pairs([("__name__", "m"), ("i", index.to_string().as_str())]), times.clone(), values)
-    });
-    let plan = Plan::new(&promql::parse(text).unwrap(), QueryParams::instant(time_ms)).unwrap();
-    format!("{:?}", plan.evaluate(text, &MemorySource::new(raw.collect()), &Budget::new(1 << 30, 1 << 30)).unwrap().value)
-}
-
-#[test]
-fn a_query_whose_inputs_count_as_complete_has_the_result_that_all_samples_give() {
-    let queries = [
-        "m",
-        "absent(m)",
-        "sum(rate(m[2m])) / sum(increase(m[5m]))",
-        "m - m offset 3m",
-        "irate(m[1m])",
-        "last_over_time(m[1h])",
-        "quantile_over_time(0.5, m[10m])",
-        "sum_over_time(m[2m:7s])",
-        "min_over_time(rate(m[1m])[3m:] offset 1m)",
-    ];
+fn a_backlog_is_awaited_while_its_lag_shrinks() {
     let mut random = StdRng::seed_from_u64(1);
-    let mut complete = 0;
-    for case in 0..3000 {
-        let outage = Outage { end_ms: OUTAGE.start_ms + random.random_range(5000..400_000), ..OUTAGE };
-        let all = [10_000, 30_000].map(|step| (random.random_range(0..30_000)..2_100_000).step_by(step).collect::<Vec<i64>>());
-        let stored = all.clone().map(|mut times| {
-            let lost = random.random_range(outage.start_ms..outage.end_ms)..outage.end_ms + random.random_range(0..30_000);
-            times.retain(|time_ms| !lost.contains(time_ms));
-            times
-        });
-        let survey = survey(outage, 2100, None, &stored);
-        let text = queries[case % queries.len()];
-        let time_ms = random.random_range(OUTAGE.start_ms..2_000_000);
-        let inputs = inputs_of(&promql::parse(text).unwrap(), 300_000);
-        if inputs.iter().all(|input| survey.arrival(input.window.shifted(time_ms)) == Arrival::Complete) {
-            assert_eq!(evaluate(text, &stored, time_ms), evaluate(text, &all, time_ms), "{text} at {time_ms} with {survey:?}");
-            complete += 1;
-        }
+    for _ in 0..60 {
+        let step_ms = [5000, 15_000, 30_000, 60_000][random.random_range(0..4_usize)];
+        let resumed_ms = OUTAGE.end_ms + random.random_range(0..SILENCE_MS_MAX - step_ms);
+        let percent = random.random_range(130..600_i64);
+        let newest_ms = |now_ms: i64| (OUTAGE.start_ms + (now_ms - resumed_ms).max(0) * percent / 100).min(now_ms);
+        let caught_up_ms = resumed_ms + (resumed_ms - OUTAGE.start_ms) * 100 / (percent - 100);
+        let end_ms = OUTAGE.end_ms + wait_ms(|now_ms| samples(step_ms, |time_ms| time_ms <= newest_ms(now_ms)));
+        let limit_ms = OUTAGE.end_ms + WAIT_MS_MAX;
+        let case = format!("interval {step_ms}, speed {percent} %, from {resumed_ms}: ended at {end_ms}");
+        assert!(end_ms == limit_ms || end_ms - newest_ms(end_ms) <= step_ms + LATENCY_MS, "{case}");
+        assert!(end_ms <= limit_ms.min(caught_up_ms + 1000), "{case}");
     }
-    assert!((1800..2700).contains(&complete), "{complete}");
+}
+
+#[test]
+fn a_lag_that_stays_or_stalls_ends_the_wait() {
+    let resumed_ms = OUTAGE.end_ms + 5000;
+    for step_ms in [5000, 15_000] {
+        let steady = |now_ms: i64| if now_ms < resumed_ms { OUTAGE.start_ms } else { now_ms - 100_000 };
+        assert!(wait_ms(|now_ms| samples(step_ms, |time_ms| time_ms <= steady(now_ms))) <= 5000 + step_ms + STALL_MS);
+        let stalled = |now_ms: i64| OUTAGE.start_ms + (now_ms - resumed_ms).clamp(0, 100_000) * 2;
+        assert!(wait_ms(|now_ms| samples(step_ms, |time_ms| time_ms <= stalled(now_ms))) <= 105_000 + step_ms + STALL_MS);
+    }
+}
+
+#[test]
+fn neither_a_new_leader_nor_another_outage_renews_the_wait_for_a_silent_series() {
+    let silent = |_| samples(15_000, |time_ms| time_ms < OUTAGE.start_ms);
+    let again = Outage { start_ms: OUTAGE.end_ms + 1, end_ms: OUTAGE.end_ms + 70_000 };
+    let mut times = BacklogTimes::default();
+    times.note(scope("j", "other"), again.end_ms);
+    assert_eq!(wait_end_ms(&[OUTAGE, again], again.end_ms, &times, silent), OUTAGE.end_ms + SILENCE_MS_MAX);
+    // A backlog that the second outage has interrupted may resume after it.
+    times.note(scope("j", "i"), OUTAGE.end_ms);
+    assert_eq!(wait_end_ms(&[OUTAGE, again], again.end_ms, &times, silent), again.end_ms + SILENCE_MS_MAX);
+}
+
+#[test]
+fn a_target_holds_only_the_scopes_that_contain_it_and_their_number_is_bounded() {
+    let mut builder = SurveyBuilder::new(vec![OUTAGE], OUTAGE.end_ms, 0);
+    builder.add(scope("j", "silent"), &samples(100_000, |time_ms| time_ms <= OUTAGE.start_ms));
+    let current = samples(100_000, |time_ms| (OUTAGE.start_ms..=OUTAGE.end_ms).contains(&time_ms));
+    builder.add(scope("j", "current"), &current);
+    for number in 0..3 * TARGETS_MAX {
+        builder.add(scope(&number.to_string(), "current"), &current);
+    }
+    let survey = builder.finish(None, &BacklogTimes::default());
+    assert_eq!(survey.targets, 2 * TARGETS_MAX + 1);
+    let awaited = survey.scopes.iter().filter(|(_, coverage)| coverage.awaited_ms < i64::MAX).map(|(scope, _)| *scope);
+    assert_eq!(awaited.collect::<std::collections::BTreeSet<_>>(), scope("j", "silent").enclosing().into());
 }

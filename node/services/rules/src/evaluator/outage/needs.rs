@@ -1,0 +1,110 @@
+//! What the surveys of a rule's selectors mean for its slots. Reads no clock and does no I/O.
+
+use super::inputs::InputWindow;
+use super::scope::TargetScope;
+use super::survey::{Coverage, Survey};
+use super::{Outage, SILENCE_MS_MAX};
+use crate::evaluator::slots::Schedule;
+use model::Timestamp;
+use std::sync::Arc;
+
+/// Alertmanager keeps the alerts of a Prometheus that has stopped for at least this long.
+const EXPIRY_MS: i64 = 180_000;
+/// A "resolved" may be this much later than that of Prometheus.
+const RESOLVE_DELAY_MS: i64 = 25_000;
+
+/// One selector on which a rule depends.
+#[derive(Clone, Debug)]
+pub(super) struct Need {
+    pub(super) selector: Arc<str>,
+    pub(super) survey: Arc<Survey>,
+    /// For the slot 0 of the rule that has the selector.
+    pub(super) window: InputWindow,
+    /// The schedule of that rule, if it is another one, whose results are read.
+    pub(super) producer: Option<Schedule>,
+}
+
+impl Need {
+    fn coverage(&self, scope: TargetScope) -> Option<&Coverage> {
+        self.survey.scopes.get(if self.producer.is_some() { &TargetScope::ALL } else { &scope })
+    }
+
+    fn slot_ms(&self, slot_ms: Timestamp) -> Timestamp {
+        self.producer.map_or(slot_ms, |schedule| schedule.at(slot_ms).slot_ms)
+    }
+
+    fn window(&self, slot_ms: Timestamp) -> InputWindow {
+        self.window.shifted(self.slot_ms(slot_ms))
+    }
+
+    pub(super) fn is_awaited(&self, scope: TargetScope, slot_ms: Timestamp) -> bool {
+        self.coverage(scope).is_some_and(|coverage| coverage.awaited_ms <= self.window(slot_ms).end_ms)
+    }
+
+    /// Whether the newest due sample of a series is missing.
+    fn is_unfilled(&self, coverage: &Coverage, slot_ms: Timestamp) -> bool {
+        coverage.gaps.iter().any(|gap| gap.contains(&self.window(slot_ms).end_ms))
+    }
+
+    /// Whether the selector finds nothing only because the slot precedes the first scrape after an outage.
+    fn is_blind(&self, coverage: &Coverage, outage: Outage, slot_ms: Timestamp) -> bool {
+        let window = self.window(slot_ms);
+        let is_empty = coverage.pause(outage).is_some_and(|pause| pause.start <= window.start_ms && window.end_ms < pause.end);
+        let has_no_result = self.producer.is_some() && self.slot_ms(slot_ms) <= outage.end_ms && self.is_unfilled(coverage, slot_ms);
+        is_empty && window.end_ms >= outage.start_ms || has_no_result
+    }
+}
+
+/// What the slots of one rule depend on.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RuleNeeds {
+    pub(super) key: u64,
+    pub(super) is_alert: bool,
+    pub(super) for_ms: i64,
+    pub(super) needs: Vec<Need>,
+    /// How far its own selectors reach back from a slot.
+    pub(super) reach_ms: i64,
+    /// For a rule without series, the targets whose backlogs could bring some.
+    pub(super) targets: Vec<Need>,
+    /// The indexes of the other rules of the group whose results it reads.
+    pub(super) producers: Vec<usize>,
+    /// The earliest slot that a rule of another group has yet to evaluate for it, if that rule is behind.
+    pub(super) foreign_next_ms: Option<Timestamp>,
+}
+
+impl RuleNeeds {
+    fn coverages(&self, scope: TargetScope) -> impl Iterator<Item = (&Need, &Coverage)> {
+        self.needs.iter().filter_map(move |need| Some((need, need.coverage(scope)?)))
+    }
+
+    /// Returns the scopes that have series.
+    pub(super) fn scopes(&self) -> impl Iterator<Item = TargetScope> {
+        let own = self.needs.iter().filter(|need| self.is_alert && need.producer.is_none());
+        own.flat_map(|need| need.survey.scopes.keys().copied())
+    }
+
+    /// Whether a slot is not evaluated, because it lies in an outage that no backlog has filled, or would see no series at all.
+    pub(super) fn skips(&self, scope: TargetScope, outages: &[Outage], slot_ms: Timestamp) -> bool {
+        if outages.iter().any(|outage| (outage.start_ms..=outage.end_ms).contains(&slot_ms)) {
+            return self.coverages(scope).any(|(need, coverage)| need.is_unfilled(coverage, slot_ms));
+        }
+        let Some(last) = outages.last().filter(|last| (last.end_ms..last.end_ms + SILENCE_MS_MAX).contains(&slot_ms)) else { return false };
+        let sees_no_results = slot_ms - self.reach_ms >= last.start_ms;
+        let is_blind =
+            |(need, coverage): (&Need, &Coverage)| need.is_blind(coverage, *last, slot_ms) && (need.producer.is_none() || sees_no_results);
+        self.coverages(scope).next().is_some() && self.coverages(scope).all(is_blind)
+    }
+
+    /// Returns the end of an outage whose gap lies in a window of the slot, if the alerts that fired by then must not be resolved.
+    ///
+    /// A restarted Prometheus cannot resolve them either, until they have fired again or have expired in Alertmanager.
+    pub(super) fn keeps_fired_by_ms(&self, scope: TargetScope, outages: &[Outage], slot_ms: Timestamp) -> Option<Timestamp> {
+        let outage = outages.iter().rfind(|outage| outage.end_ms < slot_ms).filter(|_| self.is_alert)?;
+        let until_ms = outage.end_ms.saturating_add(self.for_ms).min(outage.end_ms.max(outage.start_ms + EXPIRY_MS)) + RESOLVE_DELAY_MS;
+        let is_distorted = |(need, coverage): (&Need, &Coverage)| {
+            let window = need.window(slot_ms);
+            window.is_range && coverage.gaps.iter().any(|gap| gap.start <= window.end_ms && window.start_ms < gap.end)
+        };
+        (slot_ms <= until_ms && self.coverages(scope).any(is_distorted)).then_some(outage.end_ms)
+    }
+}

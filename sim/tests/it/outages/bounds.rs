@@ -1,0 +1,120 @@
+//! How long the guarantee lets an alert or a recording rule wait, given when its inputs arrived.
+
+use super::LOOKBACK_MS;
+use super::reference::Namespaces;
+use super::sources::{Input, NEVER};
+use alerting::rules::{Rule, RuleKind};
+use model::{Labels, Matcher};
+use promql::{Plan, QueryParams};
+use std::ops::Range;
+
+/// A notification may be this much later than that of the plain Prometheus, or than the end of a wait.
+pub(super) const GRACE_MS: i64 = 30_000;
+const SILENCE_MS_MAX: i64 = 90_000;
+const BACKLOG_MS_MAX: i64 = 600_000;
+/// The query offset of the generated rules covers this delay.
+const ON_TIME_MS: i64 = 14_000;
+
+/// The inputs of an alert or of a recorded metric.
+pub(super) struct Bounds<'a> {
+    inputs: Vec<&'a Input>,
+    outages: &'a [Range<i64>],
+}
+
+impl<'a> Bounds<'a> {
+    /// `labels` are those of an alert or of a recorded series.
+    pub(super) fn of(labels: &Labels, rules: &Namespaces, inputs: &'a [Input], outages: &'a [Range<i64>]) -> Self {
+        let rules: Vec<&Rule> = rules.values().flatten().flat_map(|group| &group.rules).collect();
+        let is_own = |input: &Input| {
+            ["job", "instance"].iter().all(|name| labels.get(name).is_none_or(|value| input.series.labels.get(name) == Some(value)))
+        };
+        let name = labels.get("alertname").unwrap_or(labels.metric_name());
+        let mut reached: Vec<&Rule> = rules.iter().copied().filter(|rule| rule.name == name).collect();
+        let direct = reached.len();
+        let mut found = Vec::new();
+        let mut next = 0;
+        while let Some(rule) = reached.get(next).copied() {
+            let is_whole = next >= direct || rule.kind == RuleKind::Recording;
+            for matchers in selectors(rule) {
+                let is_read = |input: &Input| matchers.iter().all(|one| one.matches(input.series.labels.get(&one.name).unwrap_or("")));
+                found.extend(inputs.iter().filter(|input| is_read(input) && (is_whole || is_own(input))));
+                let writers: Vec<&Rule> =
+                    rules.iter().copied().filter(|rule| rule.is_read_by(&matchers) && !reached.contains(rule)).collect();
+                reached.extend(writers);
+            }
+            next += 1;
+        }
+        Self { inputs: found, outages }
+    }
+
+    /// The longest steady lag of an input.
+    pub(super) fn lag_ms(&self) -> i64 {
+        self.inputs.iter().map(|input| input.lag_ms).max().unwrap_or(0)
+    }
+
+    /// Returns the latest time for a notification that the plain Prometheus sends at `time_ms`.
+    pub(super) fn deadline_ms(&self, time_ms: i64) -> i64 {
+        let extend = |deadline_ms: i64, outage: &Range<i64>| match outage.start <= deadline_ms {
+            true => self.inputs.iter().map(|input| wait_end_ms(input, outage)).fold(outage.end, i64::max) + GRACE_MS,
+            false => 0,
+        };
+        self.outages.iter().fold(time_ms + GRACE_MS, |deadline_ms, outage| deadline_ms.max(extend(deadline_ms, outage)))
+    }
+
+    /// Whether every sample has arrived on time, or in a backlog that rules must wait for.
+    pub(super) fn is_complete(&self, end_ms: i64) -> bool {
+        let is_awaited = |input: &Input, time_ms: i64, arrival_ms: i64| {
+            // The wait counts from the first outage that has delayed the sample.
+            let outage = self.outages.iter().find(|outage| time_ms >= outage.start - ON_TIME_MS && time_ms <= caught_up_ms(input, outage));
+            outage.is_some_and(|outage| is_resumed(input, outage) && arrival_ms <= caught_up_ms(input, outage))
+        };
+        self.inputs.iter().all(|input| {
+            let times = &input.series.timestamps;
+            // Nothing shows what is missing of a series that begins or ends in an outage.
+            let is_cut = |time_ms: &i64| self.outages.iter().any(|outage| (outage.start - 30_000..outage.end + 5000).contains(time_ms));
+            let mut samples = times.iter().zip(&input.arrivals_ms).filter(|(time_ms, _)| **time_ms < end_ms - ON_TIME_MS);
+            let first_outage_ms = self.outages.first().map_or(NEVER, |outage| outage.start);
+            input.is_punctual
+                && !times.first().into_iter().chain(times.last()).any(is_cut)
+                && samples.all(|(time_ms, arrival_ms)| {
+                    *arrival_ms <= (time_ms + ON_TIME_MS).max(first_outage_ms - 30_000) || is_awaited(input, *time_ms, *arrival_ms)
+                })
+        })
+    }
+}
+
+fn selectors(rule: &Rule) -> Vec<Vec<Matcher>> {
+    let plan = Plan::new(&promql::parse(&rule.expr).unwrap(), QueryParams { lookback_ms: LOOKBACK_MS, ..QueryParams::instant(0) });
+    plan.unwrap().fragments().iter().map(|select| select.matchers.clone()).collect()
+}
+
+/// Returns the first arrival after the start of an outage.
+fn resumed_ms(input: &Input, outage: &Range<i64>) -> i64 {
+    input.arrivals_ms.iter().copied().filter(|arrival_ms| *arrival_ms > outage.end - 3000).min().unwrap_or(NEVER)
+}
+
+fn is_resumed(input: &Input, outage: &Range<i64>) -> bool {
+    resumed_ms(input, outage) < outage.end + SILENCE_MS_MAX - 5000
+}
+
+/// Returns when the backlog of an outage has arrived, with the samples that were taken meanwhile.
+fn caught_up_ms(input: &Input, outage: &Range<i64>) -> i64 {
+    let samples = input.series.timestamps.iter().zip(&input.arrivals_ms).filter(|(_, arrival_ms)| **arrival_ms < NEVER);
+    let extend = |end_ms: i64, (time_ms, arrival_ms): (&i64, &i64)| match *time_ms <= end_ms && arrival_ms - time_ms > 2000 {
+        true => end_ms.max(*arrival_ms),
+        false => end_ms,
+    };
+    samples.fold(resumed_ms(input, outage), extend).min(outage.end + BACKLOG_MS_MAX)
+}
+
+/// Returns until when a rule may wait for an input after an outage.
+fn wait_end_ms(input: &Input, outage: &Range<i64>) -> i64 {
+    let times = &input.series.timestamps;
+    let is_live = times.first().is_some_and(|first_ms| *first_ms < outage.end) && times.last() > Some(&(outage.start - 60_000));
+    let has_ended = times.last() < Some(&outage.end);
+    match input.is_punctual && is_live {
+        true if is_resumed(input, outage) && !has_ended => caught_up_ms(input, outage),
+        true => outage.end + SILENCE_MS_MAX,
+        false => outage.end,
+    }
+}
