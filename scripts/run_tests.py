@@ -48,7 +48,7 @@ def parse_arguments() -> tuple[argparse.Namespace, list[str]]:
     parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False, formatter_class=argparse.RawDescriptionHelpFormatter)
     tiers = ["quick", "gate", "deep", "all", "conformance", "examples"]
     parser.add_argument("--tier", default="quick", choices=tiers, help="gate: its stages after the quick tier; examples: those of rustdoc")
-    parser.add_argument("--parts", default="", help="run only these stages of the gate or parts of the deep run")
+    parser.add_argument("--parts", default="", help="run only these stages of the gate or parts of the deep run, separated by spaces")
     parser.add_argument("--names", default="", help="run only the Rust tests whose name contains one of these words")
     parser.add_argument("--service", default="", help="in the quick tier, build and run only the test target with this name")
     parser.add_argument("--seed", type=positive, default=random.randrange(10**6, 10**9), help="the first seed of the deep run")

@@ -119,11 +119,13 @@ class Runner:
     def run(self, tests: list[Test], seeded: list[SeededTest]) -> None:
         """The simulation depends on no real clock, so it runs beside the other tests, in the CPU time that they leave."""
         runnable = [test for test in tests if self.results.can_run(test)]
+        seeded = [one for one in seeded if self.results.can_run(one.test)]
         simulated = [test for test in runnable if test.program == SIMULATION]
         policy = WHEN_IDLE if len(simulated) < len(runnable) else []
         # The quick tier does not get the variable, so that none of its tests comes to depend on it.
         conformance = self.results.requirements.conformance
-        nextest = ["env", *([f"{CONFORMANCE}={conformance}"] if conformance else []), *self.catalog.nextest_run, *self.nextest_flags]
+        with_data = ["env", *([f"{CONFORMANCE}={conformance}"] if conformance else [])]
+        nextest = [*with_data, *self.catalog.nextest_run, *self.nextest_flags]
 
         def run_others() -> None:
             run_selected(nextest, "default", [test for test in runnable if test.program not in (SIMULATION, BROWSER)], self.results)
@@ -133,5 +135,5 @@ class Runner:
             others = pool.submit(run_others)
             run_selected([*policy, *nextest], "simulation", simulated, self.results)
             if seeded:
-                run_seeds([*policy, self.catalog.paths[SIMULATION]], seeded, self.results)
+                run_seeds([*policy, *with_data, self.catalog.paths[SIMULATION]], seeded, self.results)
             others.result()

@@ -62,7 +62,7 @@ class Tiers:
 
     def parts_of(self, test: Test) -> list[Part]:
         """Returns the parts that claim a test which is not quick. The gate comes first."""
-        if CONFORMANCE in test.needs and test.program != BROWSER:
+        if CONFORMANCE in test.needs and test.program != BROWSER and not test.takes_seed:
             return [self.gate["conformance"]]
         stages = [stage for stage in self.gate.values() if stage.has(test) and not test.takes_seed]
         stages = [stage for stage in stages if not test.is_slow or test.name in stage.tests[test.program]]
