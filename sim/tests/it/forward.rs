@@ -51,8 +51,8 @@ impl Receiver {
     }
 }
 
-/// Starts three nodes that forward the last three hours to each of `hosts`.
-async fn start<'c>(cluster: &'c Cluster, hosts: &[&str]) -> ([Node<'c>; 3], Arc<Mutex<Receiver>>) {
+/// Starts nodes that forward the last three hours to each of `hosts`.
+async fn start<'c, const N: usize>(cluster: &'c Cluster, hosts: &[&str]) -> ([Node<'c>; N], Arc<Mutex<Receiver>>) {
     let receiver = Arc::<Mutex<Receiver>>::default();
     let shared = Arc::clone(&receiver);
     cluster.on_start(move |node| {
@@ -130,7 +130,7 @@ async fn assert_delivered(node: Node<'_>, receiver: &Mutex<Receiver>) -> Value {
 #[test]
 fn c18_a_backlog_crosses_reshards_and_a_delete_and_nothing_repeats() {
     scenario::run(async |cluster| {
-        let ([node, ..], receiver) = start(cluster, &["good"]).await;
+        let ([node, ..], receiver) = start::<3>(cluster, &["good"]).await;
         receiver.lock().is_down = true;
         write_history(node, "punctual", 24).await;
         for shards in [5, 2] {
@@ -162,7 +162,7 @@ fn c18_a_backlog_crosses_reshards_and_a_delete_and_nothing_repeats() {
 #[test]
 fn c18_new_leaders_repeat_the_same_requests() {
     scenario::run(async |cluster| {
-        let (nodes, receiver) = start(cluster, &["good"]).await;
+        let (nodes, receiver) = start::<3>(cluster, &["good"]).await;
         write_history(nodes[0], "history", 150).await;
         for (at, victim) in nodes.into_iter().chain(nodes).enumerate() {
             let other = nodes[(at + 1) % 3];
@@ -186,7 +186,7 @@ fn c18_new_leaders_repeat_the_same_requests() {
 #[test]
 fn c18_a_hanging_destination_adds_no_entries_and_a_backlog_outlives_a_hibernating_leader() {
     scenario::run(async |cluster| {
-        let (nodes, receiver) = start(cluster, &["good", "hanging"]).await;
+        let (nodes, receiver) = start::<3>(cluster, &["good", "hanging"]).await;
         write_for(nodes[0], 5).await;
         assert_delivered(nodes[0], &receiver).await;
 
@@ -216,7 +216,7 @@ fn c18_a_hanging_destination_adds_no_entries_and_a_backlog_outlives_a_hibernatin
 #[test]
 fn c18_unsent_samples_that_a_retention_rule_deletes_are_reported() {
     scenario::run(async |cluster| {
-        let ([node, ..], _) = start(cluster, &["good"]).await;
+        let ([node, ..], _) = start::<3>(cluster, &["good"]).await;
         let (path, old_ms) = ("/workspaces/default/forwarding/destinations/good", cluster.now_ms() - 4 * 1440 * MINUTE_MS);
         call(node, "POST", &format!("{path}/pause"), "").await.assert_status(200);
         cluster.sleep(2 * SECOND).await;
@@ -230,5 +230,39 @@ fn c18_unsent_samples_that_a_retention_rule_deletes_are_reported() {
         let is_reported = async || Some(status(node, 0).await["losses"][0].clone()).filter(Value::is_object);
         let loss = cluster.eventually("the loss is reported", TIMEOUT, is_reported).await;
         assert!(loss["cause"] == "retention" && loss["firstMs"] == old_ms, "{loss}");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_shard_without_a_majority_delays_the_others_and_its_successors_by_about_five_minutes() {
+    scenario::run(async |cluster| {
+        let (nodes, receiver) = start::<5>(cluster, &["good"]).await;
+        receiver.lock().is_down = true;
+        write_history(nodes[0], "punctual", 24).await;
+        reshard(nodes[0], 6).await;
+        cluster.sleep(3 * SECOND).await;
+        let written_ms = cluster.now_ms();
+        write(nodes[0], "default", &numbered("moved", 60, written_ms, 1.0)).await.assert_status(204);
+        let groups = list(nodes[0], "/cluster/shards").await;
+        let stops = |group: &Value, victims: &[Node<'_>; 2]| {
+            let replicas = group["replicas"].as_array().unwrap();
+            2 * replicas.iter().filter(|one| victims.iter().any(|node| one["store"] == node.id())).count() >= replicas.len()
+        };
+        let stops_only_shards = |victims: &[Node<'_>; 2]| {
+            let mut stopped = groups.iter().filter(|group| stops(group, victims)).peekable();
+            stopped.peek().is_some() && stopped.all(|group| group["workspace"] == "default")
+        };
+        let victims = nodes.iter().flat_map(|a| nodes.iter().filter(move |b| a != *b).map(move |b| [*a, *b])).find(stops_only_shards);
+        victims.expect("two nodes hold the majority of a shard, and not that of the meta group").iter().for_each(|node| node.kill());
+        receiver.lock().is_down = false;
+
+        let arrived = || receiver.lock().stored.values().filter(|times| times.contains(&written_ms)).count();
+        cluster.sleep(280 * SECOND).await;
+        assert_eq!(arrived(), 0, "the other shards wait");
+        cluster.sleep(70 * SECOND).await;
+        let after_wait = arrived();
+        cluster.sleep(60 * SECOND).await;
+        assert!(after_wait >= 10 && arrived() == after_wait, "{after_wait}, and then {}", arrived());
     });
 }

@@ -61,7 +61,7 @@ mod tests {
         let mut contact = Contact::default();
         let mut at_start = contact;
         let mut seen_at = None;
-        for now in (5_000..scrape.end.max(paused.end) + 3_000).step_by(250).filter(|now| !paused.contains(now)) {
+        for now in (5_000..scrape.end.max(paused.end) + 4_000).step_by(250).filter(|now| !paused.contains(now)) {
             if now % 500 == 0 && !cut.contains(&now) {
                 seen_at = Some(ms(now));
             }
