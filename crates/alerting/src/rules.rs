@@ -29,6 +29,7 @@ pub use emit::{file_to_yaml, group_to_yaml, namespaces_to_yaml};
 pub use error::{Cause, EvalError, FileError, FileErrors, RulePosition};
 pub use file::{CheckExpr, RuleFile, parse_file, parse_group};
 pub use group::{MimirFields, Rule, RuleGroup, RuleKind, slot_at, slot_offset_ms};
+pub(crate) use late::BRIEF_MS;
 pub use late::{FiringPeriod, LATE_SLOT_MS, LateNotice, SlotTiming};
 pub use state::{Alert, AlertState, Change, Lifecycle, RuleState, Transition};
 pub use transition::{Evaluation, Outcome, RESOLVED_RETENTION_MS, Treatment};

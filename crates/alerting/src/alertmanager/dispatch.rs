@@ -226,7 +226,7 @@ impl Dispatcher {
             let group = self.groups.entry(id).or_insert_with(|| {
                 let recorded = state.groups().get(&id).map(|record| record.first_flush_ms);
                 let first_flush_ms = recorded.unwrap_or_else(|| match stored.is_late {
-                    true => stored.alert.starts_at_ms.saturating_add(route.settings.group_wait_ms).max(stored.received_ms),
+                    true => stored.late_start_ms().saturating_add(route.settings.group_wait_ms).max(stored.received_ms),
                     false => route.first_flush_ms(stored.alert.starts_at_ms, stored.received_ms),
                 });
                 self.timers.insert((first_flush_ms, id));

@@ -39,6 +39,12 @@ pub struct StoredAlert {
 }
 
 impl StoredAlert {
+    /// Returns the time from which `group_wait` counts for a late alert.
+    pub(super) fn late_start_ms(&self) -> Timestamp {
+        let is_brief = self.alert.ends_at_ms.saturating_sub(self.received_ms) < crate::rules::BRIEF_MS;
+        if is_brief { self.received_ms } else { self.alert.starts_at_ms }
+    }
+
     /// Whether the flush at `mark` saw this version of the alert as resolved.
     #[must_use]
     pub fn was_resolved_at(&self, mark: Mark) -> bool {

@@ -17,15 +17,15 @@ const SETTLE_MS: i64 = 3000;
 const ANNOUNCE_STEP_MS: i64 = 5000;
 /// The longest time for which an incident that has ended is shown as firing. It exceeds the default `group_wait`.
 const SHOWN_MS_MAX: i64 = 35_000;
-/// A shorter incident is moved to the time of its announcement. With its real start, Alertmanager would not apply `group_wait` to it.
-const BRIEF_MS: i64 = 30_000;
+/// For a shorter incident, `group_wait` counts from the announcement. An external Alertmanager gets that time as the start for this.
+pub(crate) const BRIEF_MS: i64 = 30_000;
 
 /// How Alertmanager is told about an alert that has fired late.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LateNotice {
     /// Nothing is notified before this time.
     pub announced_ms: i64,
-    /// The start that Alertmanager gets.
+    /// The start that an external Alertmanager gets.
     pub starts_at_ms: i64,
     /// The alert fires there at least until this time.
     pub shown_until_ms: i64,

@@ -38,7 +38,7 @@ pub enum Treatment {
     Evaluate,
     /// It follows the result, but is not resolved.
     Keep,
-    /// It does not change and has no samples. It still counts for the limit.
+    /// It does not change and has no samples. It counts for the limit if it is in the result, because its state is that of another slot.
     Leave,
 }
 
@@ -83,7 +83,7 @@ impl RuleState {
         for (key, alert) in &self.alerts {
             let treatment = treatment_of(&alert.labels);
             match present.remove(key) {
-                _ if treatment == Treatment::Leave => step.active += usize::from(alert.state() != AlertState::Inactive),
+                found if treatment == Treatment::Leave => step.active += usize::from(found.is_some()),
                 None if treatment == Treatment::Keep && alert.state() == AlertState::Firing => {
                     step.change(*key, alert, Some(alert.lifecycle))
                 }
@@ -92,15 +92,16 @@ impl RuleState {
                 None => step.miss(*key, alert),
             }
         }
-        present
-            .into_values()
-            .filter(|expanded| treatment_of(&expanded.labels) != Treatment::Leave)
-            .for_each(|expanded| step.start(expanded));
+        for expanded in present.into_values() {
+            if treatment_of(&expanded.labels) == Treatment::Leave { step.active += 1 } else { step.start(expanded) }
+        }
         if evaluation.limit > 0 && step.active as u64 > evaluation.limit {
+            let mut evaluated = self.clone();
+            evaluated.alerts.retain(|_, alert| treatment_of(&alert.labels) != Treatment::Leave);
             return Outcome {
-                changes: self.alerts.keys().map(|key| Change::Remove { key: *key }).collect(),
+                changes: evaluated.alerts.keys().map(|key| Change::Remove { key: *key }).collect(),
                 samples: Vec::new(),
-                stale: self.series(rule),
+                stale: evaluated.series(rule),
                 error: Some(EvalError::TooManyAlerts { limit: evaluation.limit, alerts: step.active }),
                 template_failures: expander.failures,
             };

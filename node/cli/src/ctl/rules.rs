@@ -206,7 +206,8 @@ fn show_list(listed: &Listed) -> String {
             let names = [group.file.as_str(), &group.name, &rule.name, &rule.r#type, state, &rule.health];
             let cost = [format!("{:.1}ms", rule.evaluation_time * 1000.0), rule.samples_read.to_string(), rule.samples_written.to_string()];
             rows.push(names.into_iter().map(str::to_owned).chain(cost).collect());
-            problems.extend(rule.last_error.as_ref().or(rule.skipped.as_ref()).map(|error| format!("\n{}: {error}", names[..3].join("/"))));
+            let problem = rule.last_error.as_ref().or(rule.skipped.as_ref()).or(rule.waiting.as_ref());
+            problems.extend(problem.map(|error| format!("\n{}: {error}", names[..3].join("/"))));
         }
     }
     for Invalid { name, reason } in &listed.invalid_namespaces {

@@ -41,7 +41,7 @@ pub fn describe() {
         SKIPPED,
         "Rule evaluations that were skipped because they fell into an outage or needed a running import, by workspace."
     );
-    describe_gauge!(WAITING, "Rules that wait for samples after an outage, for all or some of their alerts, by workspace.");
+    describe_gauge!(WAITING, "Rules that wait for samples after an outage or for the import of a write-ahead log, by workspace.");
     describe_counter!(RETRIES, "Attempts at a slot that are repeated because a node or shard was unavailable, by workspace.");
     describe_counter!(WRITE_CONFLICTS, "Writes of a repeated slot in which samples were refused, by workspace.");
     describe_counter!(DROPPED_ALERTS, "Alerts of rules that were dropped because of a limit, by workspace.");

@@ -11,6 +11,7 @@ use std::ops::Range;
 /// A notification may be this much later than that of the plain Prometheus, or than the end of a wait.
 pub(super) const GRACE_MS: i64 = 30_000;
 const SILENCE_MS_MAX: i64 = 90_000;
+const STALL_MS: i64 = 15_000;
 const BACKLOG_MS_MAX: i64 = 600_000;
 /// The query offset of the generated rules covers this delay.
 const ON_TIME_MS: i64 = 14_000;
@@ -61,12 +62,30 @@ impl<'a> Bounds<'a> {
         self.outages.iter().fold(time_ms + GRACE_MS, |deadline_ms, outage| deadline_ms.max(extend(deadline_ms, outage)))
     }
 
+    /// Whether the two newest samples that a regular input has taken by `time_ms` are lost.
+    pub(super) fn is_unfilled(&self, time_ms: i64) -> bool {
+        self.inputs.iter().filter(|input| input.series.labels.get("job") != Some("batch")).any(|input| {
+            let taken = input.series.timestamps.partition_point(|taken_ms| *taken_ms <= time_ms);
+            input.arrivals_ms[..taken].ends_with(&[NEVER; 2])
+        })
+    }
+
     /// Whether every sample has arrived on time, or in a backlog that rules must wait for.
     pub(super) fn is_complete(&self, end_ms: i64) -> bool {
         let is_awaited = |input: &Input, time_ms: i64, arrival_ms: i64| {
             // The wait counts from the first outage that has delayed the sample.
             let outage = self.outages.iter().find(|outage| time_ms >= outage.start - ON_TIME_MS && time_ms <= caught_up_ms(input, outage));
-            outage.is_some_and(|outage| is_resumed(input, outage) && arrival_ms <= caught_up_ms(input, outage))
+            // A backlog can pause because of another outage.
+            let previous_ms =
+                input.arrivals_ms.iter().chain(self.outages.iter().map(|outage| &outage.end)).filter(|ms| **ms < arrival_ms).max();
+            let is_flowing = previous_ms.is_some_and(|previous_ms| arrival_ms - previous_ms < STALL_MS);
+            outage.is_some_and(|outage| {
+                // The lag does not shrink while only newer samples arrive.
+                let is_overtaken = times_and_arrivals(input)
+                    .any(|(newer_ms, newer_arrival_ms)| newer_ms > time_ms && newer_arrival_ms < arrival_ms - 5000);
+                let is_in_time = is_flowing && !is_overtaken || arrival_ms < outage.end + SILENCE_MS_MAX - 5000;
+                is_resumed(input, outage) && is_in_time && arrival_ms <= caught_up_ms(input, outage)
+            })
         };
         self.inputs.iter().all(|input| {
             let times = &input.series.timestamps;
@@ -86,6 +105,10 @@ impl<'a> Bounds<'a> {
 fn selectors(rule: &Rule) -> Vec<Vec<Matcher>> {
     let plan = Plan::new(&promql::parse(&rule.expr).unwrap(), QueryParams { lookback_ms: LOOKBACK_MS, ..QueryParams::instant(0) });
     plan.unwrap().fragments().iter().map(|select| select.matchers.clone()).collect()
+}
+
+fn times_and_arrivals(input: &Input) -> impl Iterator<Item = (i64, i64)> {
+    input.series.timestamps.iter().copied().zip(input.arrivals_ms.iter().copied())
 }
 
 /// Returns the first arrival after the start of an outage.
@@ -112,9 +135,14 @@ fn wait_end_ms(input: &Input, outage: &Range<i64>) -> i64 {
     let times = &input.series.timestamps;
     let is_live = times.first().is_some_and(|first_ms| *first_ms < outage.end) && times.last() > Some(&(outage.start - 60_000));
     let has_ended = times.last() < Some(&outage.end);
+    // A gap before samples from the outage looks like requests that are still retried.
+    let samples = times.iter().zip(&input.arrivals_ms).filter(|(time_ms, _)| (outage.start - 30_000..outage.end).contains(time_ms));
+    let has_hole = samples.skip_while(|(_, arrival_ms)| **arrival_ms < NEVER).any(|(_, arrival_ms)| *arrival_ms < NEVER);
     match input.is_punctual && is_live {
-        true if is_resumed(input, outage) && !has_ended => caught_up_ms(input, outage),
+        true if is_resumed(input, outage) && !has_ended && !has_hole => caught_up_ms(input, outage),
         true => outage.end + SILENCE_MS_MAX,
+        // A steady lag has grown in the outage, and shrinks with the first samples after it.
+        false if input.lag_ms > 0 => outage.end + STALL_MS,
         false => outage.end,
     }
 }

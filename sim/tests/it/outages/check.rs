@@ -58,8 +58,9 @@ pub(super) struct Run {
 struct References<'a> {
     ideal: Reference<'a>,
     plain: Reference<'a>,
-    resumed: Reference<'a>,
     patient: Reference<'a>,
+    /// The others whose notifications are not false where samples are missing.
+    doubtful: [Reference<'a>; 3],
 }
 
 impl Run {
@@ -68,7 +69,7 @@ impl Run {
         let references = References {
             ideal: reference(Server::Ideal),
             plain: reference(Server::Plain),
-            resumed: reference(Server::Resumed),
+            doubtful: [Server::Resumed, Server::Eager, Server::Belated].map(reference),
             patient: reference(Server::Patient),
         };
         let alerts: BTreeSet<&Labels> = references.ideal.incidents.0.keys().chain(self.incidents.0.keys()).collect();
@@ -77,7 +78,14 @@ impl Run {
         faults.extend(references.ideal.recorded.keys().flat_map(|series| self.faults_of_series(series, &references)));
         let unknown = self.recorded.iter().filter(|series| !references.ideal.recorded.contains_key(&series.labels));
         faults.extend(unknown.map(|series| format!("{} is recorded", series.labels)));
-        assert!(faults.is_empty(), "{} faults with the outages {}:\n{}", faults.len(), self.show(&self.outages), faults.join("\n"));
+        assert!(
+            faults.is_empty(),
+            "{} faults with the outages {}, upgraded: {}\n{}",
+            faults.len(),
+            self.show(&self.outages),
+            self.is_upgraded,
+            faults.join("\n")
+        );
     }
 
     /// Shows times as seconds since the creation of the rules.
@@ -96,7 +104,8 @@ impl Run {
         let [ideal, plain, patient] = [&references.ideal, &references.plain, &references.patient].map(|one| one.incidents.of(alert));
         let is_complete =
             self.is_upgraded && bounds.is_complete(self.times.end) && !self.outages.iter().any(|outage| self.is_forgotten(outage.start));
-        let allowed = if is_complete { ideal.to_vec() } else { [ideal, plain, patient, references.resumed.incidents.of(alert)].concat() };
+        let [resumed, eager, belated] = references.doubtful.each_ref().map(|one| one.incidents.of(alert));
+        let allowed = if is_complete { ideal.to_vec() } else { [ideal, plain, patient, resumed, eager, belated].concat() };
         let mut faults = Vec::new();
         let mut fault = |what: &str, time_ms: i64| faults.push(format!("{what} at {}", (time_ms - self.times.start) / 1000));
         for incident in ideal {
@@ -104,7 +113,10 @@ impl Run {
             let paged_ms = plain.iter().map(|plain| plain.start).find(|start_ms| seen.contains(start_ms));
             let due_ms = if is_complete { Some(incident.start) } else { paged_ms };
             let deadline_ms = due_ms.map_or(NEVER, |due_ms| bounds.deadline_ms(due_ms));
-            if deadline_ms < self.times.end && !own.iter().any(|own| own.start <= deadline_ms && own.end > incident.start) {
+            // Before the upgrade, an incident that ends during a wait may not be paged. Nor may one that is shorter than a steady lag.
+            let may_be_lost = (!self.is_upgraded && incident.end < deadline_ms || incident.end - incident.start < bounds.lag_ms() / 2)
+                && self.outages.iter().any(|outage| outage.start < deadline_ms && incident.start < bounds.deadline_ms(outage.end));
+            if deadline_ms < self.times.end && !may_be_lost && !own.iter().any(|own| own.start <= deadline_ms && own.end > incident.start) {
                 fault("lost or late page", incident.start);
             }
             let resolved_ms = plain.iter().find(|plain| plain.start < seen.end && plain.end >= incident.end).map(|plain| plain.end);
@@ -122,12 +134,15 @@ impl Run {
         let rule = Labels::from_pairs(alert.iter().filter(|(name, _)| is_complete || *name == "alertname"));
         let bounds = Bounds::of(&rule, &self.rules, &self.inputs, &self.outages);
         for incident in own {
-            let explains = |other: &Range<i64>| other.start <= incident.start + 1000 && incident.start <= bounds.deadline_ms(other.end);
+            let explains = |other: &Range<i64>| {
+                other.start <= incident.start + 1000 && incident.start <= bounds.deadline_ms(other.end + bounds.lag_ms())
+            };
             if !allowed.iter().any(explains) {
                 fault("false page", incident.start);
             }
             let ends = |other: &Range<i64>| other.end <= incident.end + 1000 && explains(other) || incident.contains(&(other.end - 1000));
-            if incident.end < self.times.end - 10_000 && !allowed.iter().any(ends) {
+            let is_firing = ideal.iter().any(|ideal| ideal.contains(&incident.end));
+            if incident.end < self.times.end - 10_000 && (is_firing || is_complete) && !allowed.iter().any(ends) {
                 fault("false \"resolved\"", incident.end);
             }
         }
@@ -139,11 +154,13 @@ impl Run {
         (!faults.is_empty()).then(|| format!("{alert} (complete: {is_complete}): {}{timelines}", faults.join(", ")))
     }
 
-    /// With complete inputs, every slot has the ideal's value. Otherwise a slot in an outage has it or none, and any other slot has that
-    /// of the plain Prometheus, unless late samples could change it.
+    /// With complete inputs, every slot has the ideal's value. Otherwise a slot in an outage has none if its newest sample is lost, and
+    /// any other slot has that of the plain Prometheus, unless late samples could change it.
     fn faults_of_series(&self, series: &Labels, references: &References<'_>) -> Option<String> {
         let bounds = Bounds::of(series, &self.rules, &self.inputs, &self.outages);
         let is_complete = self.is_upgraded && bounds.is_complete(self.times.end);
+        // Without an offset, a slot precedes the samples that are on their way.
+        let has_offset = self.rules["main"].iter().flat_map(|group| &group.rules).any(|rule| rule.name == series.metric_name());
         let own = self.recorded.iter().find(|own| own.labels == *series);
         let settled = self.times.start + 30_000..self.times.end - 45_000;
         let slots = references.ideal.recorded[series].timestamps.iter().filter(|time_ms| settled.contains(time_ms));
@@ -158,9 +175,12 @@ impl Run {
             let own = value_in(own);
             // The slot is later than its samples by the query offset.
             let is_down = self.outages.iter().any(|outage| (outage.start - EDGE_MS - 15_000..outage.end + EDGE_MS).contains(&time_ms));
+            let is_inside = self.outages.iter().any(|outage| time_ms > outage.start && time_ms + 15_000 < outage.end - EDGE_MS);
             let is_right = match is_complete {
-                true => own == ideal || own.is_none() && self.is_forgotten(time_ms + 15_000),
-                false if is_down => own.is_none() || own == ideal || own == patient || own == plain || plain != patient || plain.is_none(),
+                true => {
+                    own == ideal || !has_offset && own.is_some() && own == plain || own.is_none() && self.is_forgotten(time_ms + 15_000)
+                }
+                false if is_down => own.is_none() || !(is_inside && bounds.is_unfilled(time_ms)),
                 false => own == plain || plain != patient || own.is_none() && !self.is_upgraded,
             };
             let second = (time_ms - self.times.start) / 1000;

@@ -3,7 +3,7 @@
 use super::sources::{Input, NEVER};
 use super::{DEFAULT_INTERVAL_MS, LOOKBACK_MS};
 use alerting::rules::{ALERTS, AlertState, Evaluation, Rule, RuleGroup, RuleKind, RuleState, Sample, SampleValue};
-use alerting::rules::{Change, Lifecycle, slot_at, slot_offset_ms};
+use alerting::rules::{Alert, Change, Lifecycle, slot_at, slot_offset_ms};
 use model::Labels;
 use model::sample::stale_nan;
 use promql::budget::BYTES_MAX_DEFAULT;
@@ -43,6 +43,11 @@ pub(super) enum Server {
     Resumed,
     /// As the resumed one, on all samples that ever arrive, and with the slots that read only those from before an outage.
     Patient,
+    /// As the patient one, with one more slot, for which no further sample may have been due yet. A slot that reads only the gap does not
+    /// end its pending alerts.
+    Eager,
+    /// As the eager one, if its wait for samples has ended during the next outage.
+    Belated,
 }
 
 /// The rule groups by namespace.
@@ -51,6 +56,7 @@ pub(super) type Namespaces = BTreeMap<String, Vec<RuleGroup>>;
 pub(super) struct Reference<'a> {
     server: Server,
     inputs: &'a [Input],
+    outages: &'a [Range<i64>],
     /// The results of rules, with stale markers.
     pub(super) recorded: BTreeMap<Labels, RawSeries>,
     pub(super) incidents: Incidents,
@@ -65,7 +71,7 @@ struct RuleMemory {
 
 impl<'a> Reference<'a> {
     /// Evaluates the slots that the default workspace has in `times`.
-    pub(super) fn new(server: Server, rules: &Namespaces, inputs: &'a [Input], outages: &[Range<i64>], times: Range<i64>) -> Self {
+    pub(super) fn new(server: Server, rules: &Namespaces, inputs: &'a [Input], outages: &'a [Range<i64>], times: Range<i64>) -> Self {
         let mut slots = Vec::new();
         for (namespace, group) in rules.iter().flat_map(|(namespace, groups)| groups.iter().map(move |group| (namespace, group))) {
             let interval_ms = group.interval_ms.unwrap_or(DEFAULT_INTERVAL_MS);
@@ -73,21 +79,37 @@ impl<'a> Reference<'a> {
             slots.extend((first_ms + interval_ms..times.end).step_by(interval_ms as usize).map(|slot_ms| (slot_ms, namespace, group)));
         }
         slots.sort_by_key(|(slot_ms, ..)| *slot_ms);
-        let mut reference = Self { server, inputs, recorded: BTreeMap::new(), incidents: Incidents::default() };
+        let mut reference = Self { server, inputs, outages, recorded: BTreeMap::new(), incidents: Incidents::default() };
         let mut memories: BTreeMap<(&str, &str, usize), RuleMemory> = BTreeMap::new();
+        let reads_gap = |sample_ms: i64| outages.iter().any(|outage| (outage.start..outage.end + 5000).contains(&sample_ms));
+        // A node notices the end of an outage within this time, and a Prometheus is no faster.
+        let start_up_ms = if server == Server::Plain { 2000 } else { 0 };
         let mut outages = outages.iter().filter(|_| server != Server::Ideal).peekable();
         for (slot_ms, namespace, group) in slots {
-            while let Some(outage) = outages.next_if(|outage| outage.end <= slot_ms) {
+            let sample_ms = slot_ms - group.query_offset_ms.unwrap_or(0);
+            while let Some(outage) = outages.next_if(|outage| outage.end + start_up_ms <= slot_ms) {
                 memories.values_mut().for_each(|memory| reference.pass_outage(memory, outage));
             }
-            let sample_ms = slot_ms - group.query_offset_ms.unwrap_or(0);
-            let is_down = outages.peek().is_some_and(|outage| outage.start <= if server == Server::Patient { sample_ms } else { slot_ms });
+            let needed_ms = match server {
+                Server::Patient => sample_ms,
+                Server::Eager | Server::Belated => sample_ms - 10_000,
+                Server::Ideal | Server::Plain | Server::Resumed => slot_ms,
+            };
+            let is_down = outages.peek().is_some_and(|outage| outage.start <= needed_ms);
             for (index, rule) in group.rules.iter().enumerate() {
                 let memory = memories.entry((namespace, &group.name, index)).or_default();
-                if is_down {
-                    postpone(&mut memory.alerts, group.interval_ms.unwrap_or(DEFAULT_INTERVAL_MS));
-                } else {
+                let before =
+                    (is_down || matches!(server, Server::Eager | Server::Belated) && reads_gap(sample_ms)).then(|| memory.alerts.clone());
+                if !is_down {
                     reference.evaluate(rule, memory, slot_ms, sample_ms);
+                }
+                for alert in before.iter().flat_map(RuleState::alerts).filter(|alert| alert.state() == AlertState::Pending) {
+                    if is_down || memory.alerts.get(alert.key()).is_none() {
+                        let active_at_ms = alert.lifecycle.active_at_ms + group.interval_ms.unwrap_or(DEFAULT_INTERVAL_MS);
+                        memory
+                            .alerts
+                            .apply(Change::Put(Alert { lifecycle: Lifecycle { active_at_ms, ..alert.lifecycle }, ..alert.clone() }));
+                    }
                 }
             }
         }
@@ -122,7 +144,8 @@ impl<'a> Reference<'a> {
         let arrived_by_ms = match self.server {
             Server::Ideal => NEVER,
             Server::Plain | Server::Resumed => now_ms,
-            Server::Patient => NEVER - 1,
+            Server::Belated => self.outages.iter().map(|outage| outage.end).find(|end_ms| *end_ms > now_ms).unwrap_or(now_ms),
+            Server::Patient | Server::Eager => NEVER - 1,
         };
         let arrived = |input: &Input| {
             let samples = input.series.timestamps.iter().zip(&input.series.values).zip(&input.arrivals_ms);
@@ -156,11 +179,4 @@ impl<'a> Reference<'a> {
             series.values.push(value);
         }
     }
-}
-
-fn postpone(alerts: &mut RuleState, by_ms: i64) {
-    let pending = alerts.alerts().filter(|alert| alert.state() == AlertState::Pending);
-    let later = |lifecycle: Lifecycle| Lifecycle { active_at_ms: lifecycle.active_at_ms + by_ms, ..lifecycle };
-    let changes: Vec<Change> = pending.map(|alert| Change::Lifecycle { key: alert.key(), lifecycle: later(alert.lifecycle) }).collect();
-    changes.into_iter().for_each(|change| _ = alerts.apply(change));
 }

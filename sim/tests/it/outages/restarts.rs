@@ -189,3 +189,32 @@ fn a_gap_neither_resolves_an_alert_that_stays_true_nor_makes_a_series_absent() {
         .await;
     });
 }
+
+#[test]
+fn a_rule_that_is_moved_added_or_relabelled_during_a_wait_waits_for_the_backlog() {
+    let blip = "{alert: Blip, expr: 'fault{instance=\"a\"} > 0'}";
+    let silent = "{alert: Silent, expr: 'time() - timestamp(up) > 40 and on(instance) up{instance=\"a\"}', labels: {instance: b}}";
+    scenario::run(async |cluster| {
+        run(cluster, &format!("{blip}, {silent}"), async |server| {
+            let stopped_s = server.set_pods(&["b"]);
+            server.restart_after(70).await;
+            server.sleep(30).await;
+            let added = "{alert: Added, expr: 'absent_over_time(up{instance=\"a\"}[40s])'}";
+            let file = format!("groups: [{{name: renamed, interval: 15s, rules: [{blip}, {silent}, {added}]}}]");
+            call(server.node, "PUT", "/config/v1/rules/main", &file).await.assert_status(202);
+            server.sleep(35).await;
+            let times = || (stopped_s..server.now_s()).step_by(SCRAPE_INTERVAL_S as usize);
+            let series = |name, value_at: &dyn Fn(i64) -> f64| {
+                let samples: Vec<_> = times().map(|time_s| (time_s * 1000, value_at(time_s - stopped_s))).collect();
+                Series::new(name, &[("job", "web"), ("instance", "a")], &samples)
+            };
+            let backlog = [series("up", &|_| 1.0), series("fault", &|age_s| f64::from((15..50).contains(&age_s)))];
+            server.node.write("default", &backlog).await.assert_status(204);
+            let backlog_s = server.set_pods(&["a", "b"]);
+            server.sleep(60).await;
+            server.assert_paged_once("Blip", backlog_s, 30);
+            assert_eq!([server.incidents("Added", 0), server.incidents("Silent", 0)], [[], []]);
+        })
+        .await;
+    });
+}

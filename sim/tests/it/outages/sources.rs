@@ -127,6 +127,8 @@ pub(super) struct Sender {
     batch_samples: usize,
     /// Whether it sends its newest samples before its backlog.
     is_newest_first: bool,
+    /// Whether the first request that fails is retried on its own, long after the others.
+    has_workers: bool,
     died_ms: Cell<i64>,
     /// When each sample was acknowledged, or sent if it is not retried. By metric and timestamp.
     sent_ms: RefCell<BTreeMap<(&'static str, i64), i64>>,
@@ -149,6 +151,7 @@ impl Sender {
                 backoff_max: backoff_max_s.map(Duration::from_secs),
                 batch_samples: random.within(2..=12) as usize,
                 is_newest_first: random.chance(25),
+                has_workers: instance == "vmagent" && random.chance(50),
                 died_ms: Cell::new(NEVER),
                 sent_ms: RefCell::default(),
             }
@@ -159,7 +162,7 @@ impl Sender {
             new(AGENTS, "mortal", [10, 10], Some(30)),
             new("batch", "irregular", [3, 25], None),
             new("batch", "rare", [150, 150], None),
-            Self { lag_ms: 55_000, is_newest_first: false, ..new("batch", "lagging", [10, 10], Some(5)) },
+            Self { lag_ms: 70_000, is_newest_first: false, ..new("batch", "lagging", [10, 10], Some(5)) },
             new("visitors", "visitor", [5, 5], Some(5)),
         ];
         let arrives_ms = now_ms + random.within(0..=300_000) as i64;
@@ -206,15 +209,18 @@ impl Sender {
         let mut queue: Vec<(i64, f64)> = Vec::new();
         let mut sent = 0;
         let mut pause = PAUSE;
+        let mut held = 0;
+        let mut held_until_ms = NEVER;
         loop {
             site.cluster.sleep(pause + random.millis(0, pause.as_millis() as u64 / 10)).await;
             let taken = self.taken(site.cluster.now_ms() - self.lag_ms).iter().skip(sent + queue.len());
             queue.extend(taken.map(|time_ms| (*time_ms, self.signal.value(metric, *time_ms))));
-            let count = queue.len().min(self.batch_samples);
+            held = if site.cluster.now_ms() < held_until_ms { held } else { 0 };
+            let count = (queue.len() - held).min(self.batch_samples);
             if count == 0 {
                 continue;
             }
-            let batch = if self.is_newest_first { queue.len() - count..queue.len() } else { 0..count };
+            let batch = if self.is_newest_first { queue.len() - count..queue.len() } else { held..held + count };
             let series = [Series::new(metric, &[("job", self.job), ("instance", self.instance)], &queue[batch.clone()])];
             let node = random.pick(&site.serving.borrow()).copied();
             let is_acknowledged = match node {
@@ -223,7 +229,14 @@ impl Sender {
             };
             if let Some(backoff_max) = self.backoff_max.filter(|_| !is_acknowledged) {
                 pause = (pause * 2).min(backoff_max);
+                if self.has_workers && held == 0 && pause == backoff_max {
+                    held = 1;
+                    held_until_ms = NEVER;
+                }
                 continue;
+            }
+            if held > 0 && held_until_ms == NEVER {
+                held_until_ms = site.cluster.now_ms() + random.within(0..=45_000) as i64;
             }
             sent += count;
             self.sent_ms.borrow_mut().extend(queue.drain(batch).map(|(time_ms, _)| ((metric, time_ms), site.cluster.now_ms())));

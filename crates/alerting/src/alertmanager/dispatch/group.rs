@@ -102,7 +102,7 @@ impl Group {
 
     /// Whether a flush was due between the start of an alert and its arrival.
     pub(super) fn has_flushed_without(&self, route: &Route, stored: &StoredAlert) -> bool {
-        route.latest_flush_ms(self.first_flush_ms, stored.received_ms - 1).is_some_and(|flush_ms| flush_ms >= stored.alert.starts_at_ms)
+        route.latest_flush_ms(self.first_flush_ms, stored.received_ms - 1).is_some_and(|flush_ms| flush_ms >= stored.late_start_ms())
     }
 
     /// Adds a flush at `from_ms` or soon after. Every leader chooses the same time.

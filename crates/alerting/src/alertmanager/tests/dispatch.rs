@@ -432,7 +432,7 @@ fn a_late_alert_makes_up_for_a_missed_flush_and_a_brief_one_waits_for_group_wait
     world.take();
     world.fire_late("g=1,n=missed", 40, 140);
     world.fire_late("g=2,n=long", 40, 140);
-    world.fire_late("g=3,n=brief", 105, 125);
+    world.fire_late("g=3,n=brief", 40, 125);
     world.run_until(145);
     assert_eq!(world.take(), ["105 0 First +long", "110 0 NewAlerts +current +missed"]);
 }
@@ -445,7 +445,7 @@ fn a_late_alert_is_inhibited_by_one_that_follows_and_inhibits_a_current_one_only
     world.fire("g=2,n=target");
     world.run_until(102);
     world.fire_late("g=1,n=source", 40, 142);
-    world.fire_late("g=2,n=source", 101, 135);
+    world.fire_late("g=2,n=source", 101, 138);
     world.run_until(145);
     assert_eq!(world.take(), ["110 0 First +source", "130 0 First +source", "140 0 NewAlerts -source +target"]);
 }

@@ -30,6 +30,20 @@ fn period(state: &RuleState) -> Option<FiringPeriod> {
     state.alerts().next()?.lifecycle.firing_period()
 }
 
+#[test]
+fn the_limit_counts_the_alerts_of_one_slot() {
+    let rule = rule(0);
+    let sample = |job| Sample { labels: Labels::from_pairs([("job", job)]), value: SampleValue::Float(1.0) };
+    let evaluation = Evaluation { time_ms: 0, limit: 1, external_labels: &Labels::empty(), external_url: "", query: &|_| Ok(Vec::new()) };
+    let mut state = RuleState::default();
+    state.evaluate(&rule, &[sample("ahead")], &evaluation).changes.into_iter().for_each(|change| _ = state.apply(change));
+    let only_behind = |labels: &Labels| if labels.get("job") == Some("behind") { Treatment::Evaluate } else { Treatment::Leave };
+    let outcome = state.evaluate_some(&rule, &[sample("behind")], &evaluation, &only_behind);
+    assert!(outcome.error.is_none() && outcome.changes.len() == 1, "{outcome:?}");
+    let outcome = state.evaluate_some(&rule, &[sample("behind"), sample("ahead")], &evaluation, &only_behind);
+    assert!(outcome.error.is_some() && outcome.changes.is_empty(), "{outcome:?}");
+}
+
 proptest! {
     #[test]
     fn a_replay_shows_its_longest_incident_for_a_bounded_time(condition in prop::collection::vec(any::<bool>(), 1..120), for_slots in 0..3_i64) {

@@ -20,6 +20,7 @@ const NOTIFICATIONS: &str = "alertmanager_notifications_total";
 const FAILED_NOTIFICATIONS: &str = "alertmanager_notifications_failed_total";
 const REQUESTS: &str = "alertmanager_notification_requests_total";
 const FAILED_REQUESTS: &str = "alertmanager_notification_requests_failed_total";
+const RESUMED: &str = "flotilla_alertmanager_resumed_notifications_total";
 const REQUEST_SECONDS: &str = "alertmanager_notification_latency_seconds";
 
 /// The gauges with their `state` labels, in the order of a [`Census`].
@@ -52,7 +53,12 @@ pub fn describe() {
     describe_counter!(FAILED_NOTIFICATIONS, "Notifications that were abandoned until the next flush, by integration and reason.");
     describe_counter!(REQUESTS, "Delivery attempts, by integration.");
     describe_counter!(FAILED_REQUESTS, "Delivery attempts that failed, by integration.");
+    describe_counter!(RESUMED, "Notifications that an earlier leader had begun, and that were sent again after a delay.");
     describe_histogram!(REQUEST_SECONDS, "Duration of attempts, by `integration`, without `workspace`.");
+}
+
+pub(super) fn count_resumed(workspace: &str) {
+    counter!(RESUMED, "workspace" => workspace.to_owned()).increment(1);
 }
 
 /// The gauges of one workspace. They return to 0 when this node stops leading it.

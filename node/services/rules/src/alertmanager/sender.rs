@@ -139,6 +139,7 @@ impl Sender {
 
     /// Starts the delivery of an intent that may have been sent before.
     pub(super) fn resume(self: &Arc<Self>, delivery: Delivery) {
+        metrics::count_resumed(self.leader.workspace());
         self.spawn(delivery, true);
     }
 

@@ -47,7 +47,9 @@ impl Volatile {
 
     /// The number of rules of which at least one alert, or the whole result, waits for samples.
     pub(super) fn waiting_rules(&self) -> usize {
-        self.groups.lock().values().map(|group| group.progress.waits.len()).sum()
+        let rules = |group: &Running| group.orders.borrow().assignment.as_ref().map_or(0, |assignment| assignment.group.compiled.len());
+        let waiting = |group: &Running| if group.progress.wait_reason.is_some() { rules(group) } else { group.progress.waits.len() };
+        self.groups.lock().values().map(waiting).sum()
     }
 
     /// Whether a rule has waited for samples for longer than senders usually lag.

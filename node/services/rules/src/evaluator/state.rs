@@ -262,6 +262,11 @@ impl State {
         cursors().map(|cursor| cursor.slot_ms).max().min(cursors().map(|cursor| cursor.slot_ms.saturating_add(cursor.interval_ms)).min())
     }
 
+    /// Returns the last slot of a rule that is behind in any group.
+    pub(super) fn waiting_since_ms(&self, rule: u64) -> Option<Timestamp> {
+        self.groups.values().flat_map(BTreeMap::values).filter_map(|group| group.waiting.get(&rule).copied()).min()
+    }
+
     /// Returns the oldest slot that a rule has yet to evaluate.
     pub(super) fn oldest_pending_ms(&self) -> Option<Timestamp> {
         let evaluated_ms = |group: &GroupState| group.waiting.values().copied().fold(group.cursor.slot_ms, Timestamp::min);

@@ -24,6 +24,7 @@ impl Driver {
         if self.aligned.as_ref().is_some_and(|group| Arc::ptr_eq(group, &assignment.group)) {
             return Ok(());
         }
+        self.note_added_rules(&assignment.group);
         let found = self.read(|state| (!state.rules.is_empty()).then_some((state.sequence + 1, state.cursor))).flatten();
         if let Some((sequence, cursor)) = found.filter(|_| self.node.metadata.view().get().level >= LEVEL_RULE_ALERTS) {
             let (before, after) = (self.aligned.as_ref().map(|group| self.links(group)).unwrap_or_default(), self.links(&assignment.group));

@@ -11,7 +11,7 @@ use meta::LEVEL_WAITING_ALERTS;
 use model::Timestamp;
 use model::time::duration;
 use rule_definitions::definition::Group;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +29,9 @@ impl Driver {
         if self.passed_ms > last.slot_ms {
             self.cursors = Arc::default();
             self.passed_ms = last.slot_ms;
+        }
+        for (key, moved_ms) in std::mem::take(&mut self.added_rules).into_iter().filter(|_| !gate.outages.is_empty()) {
+            Arc::make_mut(&mut self.cursors).add(key, last.slot_ms, moved_ms);
         }
         let is_due = next.slot_ms <= now_ms;
         if self.cursors.is_empty() && (gate.outages.is_empty() || !is_due) {
@@ -57,13 +60,28 @@ impl Driver {
         Ok(plan.pass)
     }
 
+    /// Notes the rules that `group` adds to the previous definition. A new leader knows no previous one, and takes no rule for added.
+    pub(super) fn note_added_rules(&mut self, group: &Group) {
+        if self.aligned.is_none() && self.read(|_| ()).is_some() {
+            return;
+        }
+        let known: BTreeSet<u64> = self.aligned.iter().flat_map(|previous| &previous.compiled).map(|rule| rule.key).collect();
+        let added = group.compiled.iter().map(|rule| rule.key).filter(|key| !known.contains(key));
+        self.leader.read(|state| self.added_rules.extend(added.map(|key| (key, state.evaluator.waiting_since_ms(key)))));
+    }
+
     fn report_waits(&mut self, waits: BTreeMap<u64, RuleWait>, now_ms: Timestamp) {
         let was_waiting = std::mem::replace(&mut self.is_waiting, !waits.is_empty());
         if was_waiting || self.is_waiting {
             let is_overdue = waits.values().any(|wait| now_ms - wait.slot_ms > FAILOVER_MS_MAX);
-            self.report(|progress| Progress { waits, is_overdue, delay_reason: None, ..progress.clone() });
-            crate::metrics::set_waiting_rules(self.leader.workspace(), self.leader.evaluator().waiting_rules());
+            self.report_waiting(|progress| Progress { waits, is_overdue, delay_reason: None, ..progress.clone() });
         }
+    }
+
+    /// Reports a change of what the group waits for.
+    pub(super) fn report_waiting(&self, change: impl FnOnce(&Progress) -> Progress) {
+        self.report(change);
+        crate::metrics::set_waiting_rules(self.leader.workspace(), self.leader.evaluator().waiting_rules());
     }
 
     /// Records an outage if a slot, whose last evaluation `took` so long, was held up for longer than by a failover. This finds the

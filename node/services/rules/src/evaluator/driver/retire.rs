@@ -32,8 +32,7 @@ impl Driver {
         let Some(last) = self.read(|state| state.cursor) else { return Ok(()) };
         self.continuity = None;
         self.cursors = Arc::default();
-        self.report(|_| Progress::default());
-        crate::metrics::set_waiting_rules(self.leader.workspace(), self.leader.evaluator().waiting_rules());
+        self.report_waiting(|_| Progress::default());
         // The last evaluation may have added alerts after the group was removed.
         self.leader.evaluator().orphaned.notify_one();
         // As in Prometheus, a group with another name gets time to continue the series. It starts within two intervals of the last slot.

@@ -36,9 +36,9 @@ impl Driver {
         if self.replacement().is_none() || *history.borrow() != ImportedHistory::Nothing {
             return;
         }
-        self.report(|progress| Progress { wait_reason: Some(IMPORTING.to_owned()), ..progress.clone() });
+        self.report_waiting(|progress| Progress { wait_reason: Some(IMPORTING.to_owned()), ..progress.clone() });
         // The sender lives as long as the handle that this driver holds.
         let _ = history.wait_for(|history| *history != ImportedHistory::Nothing).await;
-        self.report(|progress| Progress { wait_reason: None, ..progress.clone() });
+        self.report_waiting(|progress| Progress { wait_reason: None, ..progress.clone() });
     }
 }

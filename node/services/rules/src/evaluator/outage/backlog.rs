@@ -41,6 +41,17 @@ impl BacklogTimes {
     }
 }
 
+/// Samples that an outage has delayed or lost.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Shortfall {
+    pub(super) from_ms: Timestamp,
+    pub(super) outage_end_ms: Timestamp,
+    /// When the wait for them ends if none arrives.
+    pub(super) silence_end_ms: Timestamp,
+    /// Whether they are the newest of a series that has delivered a part of its backlog.
+    pub(super) has_resumed: bool,
+}
+
 /// What one read has found missing of the series of a target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Lag {
@@ -89,16 +100,19 @@ impl Backlog {
         }
     }
 
-    /// Returns when the wait for missing samples ends. `silence_end_ms` is when it ends if nothing arrives.
-    pub(super) fn deadline_ms(&self, silence_end_ms: Timestamp, outages: &[Outage]) -> Timestamp {
-        let Some(shrunk_ms) = self.shrunk_ms else { return silence_end_ms };
+    /// Returns when the wait for missing samples ends.
+    pub(super) fn deadline_ms(&self, shortfall: &Shortfall, outages: &[Outage]) -> Timestamp {
+        let Some(shrunk_ms) = self.shrunk_ms else { return shortfall.silence_end_ms };
         if self.is_steady {
             return shrunk_ms + STALL_MS;
         }
         // The next sample of a slow series shows whether the lag still shrinks.
         let stalled_ms = shrunk_ms + STALL_MS + self.lag.step_ms.min(SILENCE_MS_MAX - STALL_MS);
-        // An outage interrupts the backlog, and the sender backs off again.
+        // The lag cannot shrink during a further outage.
         let interruption = outages.iter().find(|outage| outage.end_ms > shrunk_ms).filter(|outage| outage.start_ms <= stalled_ms);
-        interruption.map_or(stalled_ms, |outage| outage.end_ms + SILENCE_MS_MAX).max(silence_end_ms)
+        let stalled_ms = interruption.map_or(stalled_ms, |outage| stalled_ms.max(outage.end_ms + STALL_MS));
+        // Earlier reads have seen the target send after the outage, and may have ended the wait because its lag is steady.
+        let may_have_ended = shortfall.has_resumed && self.advanced_ms.is_none() && shrunk_ms >= shortfall.outage_end_ms;
+        if may_have_ended { stalled_ms } else { stalled_ms.max(shortfall.silence_end_ms) }
     }
 }

@@ -12,6 +12,8 @@ pub(super) struct ScopeCursor {
     pub(super) evaluated_ms: Timestamp,
     /// The slots between the two are skipped.
     pub(super) next_ms: Timestamp,
+    /// Whether the rule was added during the wait, so that it has not been evaluated at all.
+    pub(super) is_new: bool,
 }
 
 /// By rule key and scope. Each listed rule has the scope [`TargetScope::ALL`]. Only the leader has these. The replicated state has the
@@ -55,8 +57,17 @@ pub(crate) struct Pass {
 impl RuleCursors {
     /// Restores the cursors from the result of [`Self::earliest`].
     pub(crate) fn restore(earliest: &BTreeMap<u64, Timestamp>, interval_ms: i64) -> Self {
-        let scopes = |evaluated_ms| BTreeMap::from([(TargetScope::ALL, ScopeCursor { evaluated_ms, next_ms: evaluated_ms + interval_ms })]);
+        let scopes = |evaluated_ms| {
+            BTreeMap::from([(TargetScope::ALL, ScopeCursor { evaluated_ms, next_ms: evaluated_ms + interval_ms, is_new: false })])
+        };
         Self(earliest.iter().map(|(key, evaluated_ms)| (*key, scopes(*evaluated_ms))).collect())
+    }
+
+    /// Adds a rule that is new in a group with the cursor `group_ms`. It continues from `moved_ms`, if it has waited in another group.
+    pub(crate) fn add(&mut self, key: u64, group_ms: Timestamp, moved_ms: Option<Timestamp>) {
+        let evaluated_ms = moved_ms.unwrap_or(group_ms).min(group_ms);
+        let cursor = ScopeCursor { evaluated_ms, next_ms: evaluated_ms + 1, is_new: moved_ms.is_none() };
+        self.0.entry(key).or_insert_with(|| BTreeMap::from([(TargetScope::ALL, cursor)]));
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -75,14 +86,14 @@ impl RuleCursors {
 
     /// Returns the cursors after `pass`, which leaves the group's cursor at `group_ms`. `keys` are those of the group's rules.
     pub(crate) fn after(&self, pass: &Pass, keys: impl Iterator<Item = u64>, group_ms: Timestamp) -> Self {
-        let passed = ScopeCursor { evaluated_ms: pass.slot.slot_ms, next_ms: pass.slot.slot_ms + pass.slot.interval_ms };
+        let passed = ScopeCursor { evaluated_ms: pass.slot.slot_ms, next_ms: pass.slot.slot_ms + pass.slot.interval_ms, is_new: false };
         let mut after = Self::default();
         for (index, key) in keys.enumerate() {
             let (Some(scopes), Some(turn)) = (self.0.get(&key), pass.turns.get(&index)) else { continue };
             let moved =
                 |(scope, cursor): (&TargetScope, &ScopeCursor)| (*scope, turn.0.get(scope).copied().flatten().map_or(*cursor, |_| passed));
             let scopes: BTreeMap<_, _> = scopes.iter().map(moved).collect();
-            if scopes.values().any(|cursor| cursor.evaluated_ms < group_ms) {
+            if scopes.values().any(|cursor| cursor.evaluated_ms < group_ms || cursor.is_new) {
                 after.0.insert(key, scopes);
             }
         }

@@ -12,14 +12,18 @@ use crate::evaluator::scheduler::Assignment;
 use crate::evaluator::sources;
 use crate::evaluator::state::{Cursor, GroupId};
 use crate::group::Leader;
-use alerting::rules::{AlertState, RuleKind};
+use alerting::rules::{AlertState, Rule, RuleKind};
 use db_client::CallError;
 use db_client::query::QueryScope;
 use model::labels::METRIC_NAME;
 use model::time::millis;
 use model::{MatchOp, Matcher, Timestamp};
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+use tokio::time::Instant;
 
+/// How long the surveys of all its selectors may delay a group.
+const SURVEYS_TIMEOUT: Duration = Duration::from_secs(20);
 /// Selects one series of each scraped target and of each OpenTelemetry resource.
 static TARGETS: LazyLock<Vec<Matcher>> = LazyLock::new(|| Vec::from_iter(Matcher::new(METRIC_NAME, MatchOp::Regex, "up|target_info")));
 
@@ -38,7 +42,9 @@ impl Gate<'_> {
     pub(crate) async fn plan(&self, cursors: &Arc<RuleCursors>, position: GroupPosition) -> Result<GroupPlan, CallError> {
         let catalog = self.catalog().await?;
         let scope = self.scope().filter(|_| !self.outages.is_empty());
-        let request = scope.map(|scope| SurveyRequest { node: self.node, scope, outages: self.outages, catalog: Arc::clone(&catalog) });
+        let deadline = Instant::now() + SURVEYS_TIMEOUT;
+        let request =
+            scope.map(|scope| SurveyRequest { node: self.node, scope, outages: self.outages, catalog: Arc::clone(&catalog), deadline });
         let numbers = catalog.rules_of(self.id);
         let mut rules = Vec::new();
         for (number, definition) in numbers.clone().zip(&self.assignment.group.definition.rules) {
@@ -48,6 +54,7 @@ impl Gate<'_> {
             let mut needs = RuleNeeds {
                 key: rule.key,
                 is_alert: definition.kind == RuleKind::Alerting,
+                has_scopes: definition.kind == RuleKind::Alerting && keeps_target_labels(definition),
                 for_ms: definition.for_ms,
                 reach_ms: starts.min().unwrap_or(0).saturating_neg(),
                 producers: producers.collect(),
@@ -159,4 +166,10 @@ impl Gate<'_> {
         let survey = self.recovery().surveys.get(request, selector).await?;
         Ok(Need { selector: selector_text(&input.matchers).into(), survey, window, producer: None })
     }
+}
+
+/// Whether the labels of a rule leave `job` and `instance` as they are.
+fn keeps_target_labels(rule: &Rule) -> bool {
+    let labels = rule.labels();
+    ["job", "instance"].iter().all(|name| labels.get(name).is_none_or(|text| text.replace(' ', "") == format!("{{{{$labels.{name}}}}}")))
 }

@@ -1,5 +1,6 @@
 //! What the surveys of a rule's selectors mean for its slots. Reads no clock and does no I/O.
 
+use super::cursors::ScopeCursor;
 use super::inputs::InputWindow;
 use super::scope::TargetScope;
 use super::survey::{Coverage, Survey};
@@ -10,6 +11,8 @@ use std::sync::Arc;
 
 /// Alertmanager keeps the alerts of a Prometheus that has stopped for at least this long.
 const EXPIRY_MS: i64 = 180_000;
+/// The last slot before an outage can have lacked this much of a punctual series.
+const PASSED_MS: i64 = 30_000;
 /// A "resolved" may be this much later than that of Prometheus.
 const RESOLVE_DELAY_MS: i64 = 25_000;
 
@@ -37,13 +40,20 @@ impl Need {
         self.window.shifted(self.slot_ms(slot_ms))
     }
 
-    pub(super) fn is_awaited(&self, scope: TargetScope, slot_ms: Timestamp) -> bool {
-        self.coverage(scope).is_some_and(|coverage| coverage.awaited_ms <= self.window(slot_ms).end_ms)
+    /// Whether the next slot needs a sample that is still awaited. A scope that has gone on without a sample does not wait for it again.
+    pub(super) fn is_awaited(&self, scope: TargetScope, cursor: ScopeCursor) -> bool {
+        let passed_ms = if cursor.is_new { 0 } else { self.window(cursor.evaluated_ms.min(cursor.next_ms)).end_ms };
+        let end_ms = self.window(cursor.next_ms).end_ms;
+        let needed = end_ms.min(passed_ms - PASSED_MS)..=end_ms;
+        let is_ahead = |(from_ms, outage_end_ms): (&Timestamp, &Timestamp)| *from_ms > passed_ms || cursor.evaluated_ms <= *outage_end_ms;
+        self.coverage(scope).is_some_and(|coverage| coverage.awaited.range(needed).any(is_ahead))
     }
 
     /// Whether the newest due sample of a series is missing.
     fn is_unfilled(&self, coverage: &Coverage, slot_ms: Timestamp) -> bool {
-        coverage.gaps.iter().any(|gap| gap.contains(&self.window(slot_ms).end_ms))
+        let end_ms = self.window(slot_ms).end_ms;
+        let has_ended = coverage.overdue_ms.is_some_and(|overdue_ms| (overdue_ms..=self.survey.end_ms).contains(&end_ms));
+        has_ended || coverage.gaps.iter().any(|gap| gap.contains(&end_ms))
     }
 
     /// Whether the selector finds nothing only because the slot precedes the first scrape after an outage.
@@ -60,6 +70,8 @@ impl Need {
 pub(super) struct RuleNeeds {
     pub(super) key: u64,
     pub(super) is_alert: bool,
+    /// Whether its results are alerts that have the `job` and `instance` of their series.
+    pub(super) has_scopes: bool,
     pub(super) for_ms: i64,
     pub(super) needs: Vec<Need>,
     /// How far its own selectors reach back from a slot.
@@ -79,7 +91,7 @@ impl RuleNeeds {
 
     /// Returns the scopes that have series.
     pub(super) fn scopes(&self) -> impl Iterator<Item = TargetScope> {
-        let own = self.needs.iter().filter(|need| self.is_alert && need.producer.is_none());
+        let own = self.needs.iter().filter(|need| self.has_scopes && need.producer.is_none());
         own.flat_map(|need| need.survey.scopes.keys().copied())
     }
 
@@ -99,7 +111,7 @@ impl RuleNeeds {
     ///
     /// A restarted Prometheus cannot resolve them either, until they have fired again or have expired in Alertmanager.
     pub(super) fn keeps_fired_by_ms(&self, scope: TargetScope, outages: &[Outage], slot_ms: Timestamp) -> Option<Timestamp> {
-        let outage = outages.iter().rfind(|outage| outage.end_ms < slot_ms).filter(|_| self.is_alert)?;
+        let outage = outages.iter().rfind(|outage| outage.start_ms < slot_ms).filter(|_| self.is_alert)?;
         let until_ms = outage.end_ms.saturating_add(self.for_ms).min(outage.end_ms.max(outage.start_ms + EXPIRY_MS)) + RESOLVE_DELAY_MS;
         let is_distorted = |(need, coverage): (&Need, &Coverage)| {
             let window = need.window(slot_ms);

@@ -85,13 +85,13 @@ impl RulePlan {
         let mut plan = Self::default();
         let scopes: BTreeSet<TargetScope> = rule.scopes().chain(known.into_iter().flat_map(BTreeMap::keys).copied()).collect();
         for scope in scopes.into_iter().chain([TargetScope::ALL]) {
-            let with_group = ScopeCursor { evaluated_ms: last.slot_ms, next_ms: next.slot_ms };
+            let with_group = ScopeCursor { evaluated_ms: last.slot_ms, next_ms: next.slot_ms, is_new: false };
             let mut cursor = known.and_then(|known| scope.find_in(known)).copied().unwrap_or(with_group);
             // This aligns the slot with a new schedule, and bounds how far a scope can fall behind.
             cursor.next_ms = schedule.next(schedule.at(cursor.next_ms - 1), now_ms - WAIT_MS_MAX - REPLAY_MS_MAX, false).0.slot_ms;
             while cursor.next_ms <= now_ms {
-                let awaited = rule.needs.iter().find(|need| need.is_awaited(scope, cursor.next_ms));
-                let target = rule.targets.iter().find(|need| need.is_awaited(TargetScope::ALL, cursor.next_ms));
+                let awaited = rule.needs.iter().find(|need| need.is_awaited(scope, cursor));
+                let target = rule.targets.iter().find(|need| need.is_awaited(TargetScope::ALL, cursor));
                 if let Some(need) = awaited.or(target) {
                     plan.is_empty = awaited.is_none();
                     plan.note_wait(cursor, || SlotWait::for_samples(need));

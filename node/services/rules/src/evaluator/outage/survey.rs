@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::backlog::{Backlog, LATENCY_MS, Lag, STALL_MS};
+use super::backlog::{Backlog, LATENCY_MS, Lag, STALL_MS, Shortfall};
 use super::scope::TargetScope;
 use super::{BacklogTimes, Outage, SILENCE_MS_MAX, WAIT_MS_MAX};
 use model::Timestamp;
@@ -16,10 +16,12 @@ pub(super) const HISTORY_MS: i64 = 300_000;
 const STEP_MS_MAX: i64 = 130_000;
 /// A series was punctual if its next sample was due at most this long before an outage.
 const PUNCTUAL_MS: i64 = 20_000;
-/// A series that was further behind counts as ended, and no longer keeps the slots in the outage from being evaluated.
-const LAGGING_MS: i64 = 120_000;
 /// A gap before newer samples counts as permanent after this time, unless it is being filled.
 const FILL_MS: i64 = 10_000;
+/// Writes can succeed this long before the end of an outage is noticed.
+const DETECTION_MS: i64 = 3000;
+/// Series of a target whose missing samples begin this close to each other are awaited together.
+const PRECISION_MS: i64 = 10_000;
 /// Further targets are only told apart by their job, and beyond twice as many not at all.
 const TARGETS_MAX: usize = 10_000;
 
@@ -30,22 +32,15 @@ pub(super) struct SampleTime {
     pub(super) is_stale: bool,
 }
 
-/// Samples that an outage has delayed or lost.
-#[derive(Clone, Copy, Debug)]
-struct Shortfall {
-    from_ms: Timestamp,
-    /// When the wait for them ends if none arrives, and at the latest.
-    silence_end_ms: Timestamp,
-    limit_ms: Timestamp,
-}
-
 /// Which samples the series of one scope have.
 #[derive(Clone, Debug)]
 pub(super) struct Coverage {
-    /// The earliest sample that is still awaited.
-    pub(super) awaited_ms: Timestamp,
+    /// Where the samples that are still awaited begin, each with the end of the outage that has delayed it.
+    pub(super) awaited: BTreeMap<Timestamp, Timestamp>,
     /// The times at which the newest due sample of some series is missing.
     pub(super) gaps: Vec<Range<Timestamp>>,
+    /// From this time on, every series that has no stale marker at its end lacks a sample.
+    pub(super) overdue_ms: Option<Timestamp>,
     /// The samples nearest to the end of the last outage, on both sides.
     before_ms: Timestamp,
     after_ms: Timestamp,
@@ -54,8 +49,14 @@ pub(super) struct Coverage {
 }
 
 impl Coverage {
-    const EMPTY: Self =
-        Self { awaited_ms: Timestamp::MAX, gaps: Vec::new(), before_ms: Timestamp::MIN, after_ms: Timestamp::MAX, step_ms: 0 };
+    const EMPTY: Self = Self {
+        awaited: BTreeMap::new(),
+        gaps: Vec::new(),
+        overdue_ms: None,
+        before_ms: Timestamp::MIN,
+        after_ms: Timestamp::MAX,
+        step_ms: 0,
+    };
 
     fn add_gap(&mut self, added: Range<Timestamp>) {
         match self.gaps.iter_mut().find(|gap| gap.start <= added.end && added.start <= gap.end) {
@@ -65,8 +66,9 @@ impl Coverage {
     }
 
     fn merge(&mut self, other: &Self) {
-        self.awaited_ms = self.awaited_ms.min(other.awaited_ms);
+        self.awaited.extend(&other.awaited);
         other.gaps.iter().for_each(|gap| self.add_gap(gap.clone()));
+        self.overdue_ms = self.overdue_ms.max(other.overdue_ms);
         self.before_ms = self.before_ms.max(other.before_ms);
         self.after_ms = self.after_ms.min(other.after_ms);
         self.step_ms = self.step_ms.max(other.step_ms);
@@ -83,7 +85,7 @@ impl Coverage {
 struct TargetSeries {
     coverage: Coverage,
     lag: Lag,
-    /// At most one for each outage.
+    /// At most one for each outage and [`PRECISION_MS`].
     shortfalls: Vec<Shortfall>,
 }
 
@@ -93,9 +95,9 @@ impl TargetSeries {
         self.lag.series += 1;
         self.lag.from_ms = self.lag.from_ms.min(added.from_ms);
         self.lag.step_ms = self.lag.step_ms.max(step_ms);
-        let Some(known) = self.shortfalls.iter_mut().find(|known| known.limit_ms == added.limit_ms) else {
-            return self.shortfalls.push(added);
-        };
+        let is_alike =
+            |known: &Shortfall| known.outage_end_ms == added.outage_end_ms && known.from_ms / PRECISION_MS == added.from_ms / PRECISION_MS;
+        let Some(known) = self.shortfalls.iter_mut().find(|known| is_alike(known)) else { return self.shortfalls.push(added) };
         known.from_ms = known.from_ms.min(added.from_ms);
         known.silence_end_ms = known.silence_end_ms.max(added.silence_end_ms);
     }
@@ -118,6 +120,8 @@ pub(super) struct Survey {
     /// The targets that are awaited.
     pub(super) awaited: BTreeMap<TargetScope, Backlog>,
     pub(super) targets: usize,
+    /// The end of the last outage.
+    pub(super) end_ms: Timestamp,
     /// When the last wait ends if nothing more arrives, and at the latest.
     pub(super) deadline_ms: Timestamp,
     pub(super) limit_ms: Timestamp,
@@ -159,6 +163,8 @@ impl SurveyBuilder {
         let is_frequent = step_ms <= STEP_MS_MAX;
         let (before, after) = samples.split_at(samples.partition_point(|sample| sample.time_ms <= last.end_ms));
         target.coverage.merge(&Coverage {
+            // Nothing shows for how long the only sample of a series is its newest.
+            overdue_ms: (!newest.is_stale).then_some(newest.time_ms + if samples.len() > 1 { longest_ms } else { 1 }),
             before_ms: before.last().map_or(Timestamp::MIN, |sample| sample.time_ms),
             after_ms: after.first().map_or(Timestamp::MAX, |sample| sample.time_ms),
             step_ms: if is_frequent { step_ms } else { 0 },
@@ -168,8 +174,10 @@ impl SurveyBuilder {
             let gap = pair[0].time_ms + step_ms..pair[1].time_ms;
             let Some(outage) = self.outages.iter().rfind(|outage| self.is_caused_by(outage, gap.start, gap.end)) else { continue };
             if is_frequent {
-                let silence_end_ms = gap.end.max(outage.end_ms.min(gap.end + SILENCE_MS_MAX)) + FILL_MS;
-                let shortfall = Shortfall { from_ms: gap.start, silence_end_ms, limit_ms: outage.end_ms + WAIT_MS_MAX };
+                // Samples from the outage show a sender with a buffer. It may still be retrying the requests that failed first.
+                let is_in_backlog = (outage.start_ms..outage.end_ms - DETECTION_MS).contains(&gap.end);
+                let silence_end_ms = if is_in_backlog { outage.end_ms + SILENCE_MS_MAX } else { gap.end + FILL_MS };
+                let shortfall = Shortfall { from_ms: gap.start, outage_end_ms: outage.end_ms, silence_end_ms, has_resumed: false };
                 target.add_shortfall(shortfall, gap.end - gap.start, step_ms);
             }
             target.coverage.add_gap(gap);
@@ -177,23 +185,31 @@ impl SurveyBuilder {
         if !newest.is_stale {
             let due_ms = newest.time_ms + step_ms;
             let overdue_ms = newest.time_ms + longest_ms;
-            let unfilled = self.outages.iter().rfind(|outage| due_ms >= outage.start_ms - self.offset_ms - LAGGING_MS);
+            let unfilled = self.outages.iter().rfind(|outage| overdue_ms >= outage.start_ms - self.offset_ms - PUNCTUAL_MS);
             if let Some(outage) = unfilled.filter(|outage| overdue_ms <= outage.end_ms) {
                 target.coverage.add_gap(due_ms..outage.end_ms + 1);
             }
-            if let Some(shortfall) = self.shortfall_at_end(due_ms, overdue_ms).filter(|_| is_frequent) {
+            if let Some(shortfall) = self.shortfall_at_end(newest.time_ms, due_ms, overdue_ms).filter(|_| is_frequent) {
                 target.add_shortfall(shortfall, (self.read_ms - LATENCY_MS - due_ms).max(0), step_ms);
+            }
+            // The only sample of a series can be the start of a backlog.
+            if samples.len() == 1 && (last.start_ms..last.end_ms - DETECTION_MS).contains(&newest.time_ms) {
+                let from_ms = newest.time_ms + 1;
+                let shortfall =
+                    Shortfall { from_ms, outage_end_ms: last.end_ms, silence_end_ms: last.end_ms + STALL_MS, has_resumed: true };
+                target.add_shortfall(shortfall, (self.read_ms - LATENCY_MS - from_ms).max(0), 0);
             }
         }
         self.targets.insert(scope, target);
     }
 
-    /// Returns what is awaited of a series whose next sample is usually taken at `due_ms`, and always by `overdue_ms`.
-    fn shortfall_at_end(&self, due_ms: Timestamp, overdue_ms: Timestamp) -> Option<Shortfall> {
+    /// Returns what is awaited of a series whose sample after `newest_ms` is usually taken at `due_ms`, and always by `overdue_ms`.
+    fn shortfall_at_end(&self, newest_ms: Timestamp, due_ms: Timestamp, overdue_ms: Timestamp) -> Option<Shortfall> {
         let after = |outage: &Outage, silence_ms: i64| Shortfall {
             from_ms: due_ms,
             silence_end_ms: outage.end_ms + silence_ms,
-            limit_ms: outage.end_ms + WAIT_MS_MAX,
+            has_resumed: newest_ms > outage.start_ms + LATENCY_MS,
+            outage_end_ms: outage.end_ms,
         };
         // Only the first outage that a series has missed counts, so later ones do not renew the wait.
         let (earlier, missed) = self.outages.split_at(self.outages.partition_point(|outage| outage.end_ms < overdue_ms));
@@ -206,20 +222,23 @@ impl SurveyBuilder {
 
     /// `previous` is the last survey of the same outages. Without one, `times` shows which backlogs are arriving.
     pub(super) fn finish(self, previous: Option<&Survey>, times: &BacklogTimes) -> Survey {
-        let mut survey = Survey { targets: self.targets.len(), ..Survey::default() };
+        let end_ms = self.outages.last().map_or(Timestamp::MIN, |last| last.end_ms);
+        let mut survey = Survey { targets: self.targets.len(), end_ms, ..Survey::default() };
         for (scope, TargetSeries { mut coverage, lag, shortfalls }) in self.targets {
             // A wait that has ended does not begin again.
             let backlog = match previous.filter(|previous| previous.scopes.contains_key(&scope)) {
                 Some(previous) => previous.awaited.get(&scope).map(|backlog| backlog.after(lag, self.read_ms)),
-                None => Some(Backlog::new(lag, times.get(scope))),
+                // A target that appears between two reads has just delivered samples.
+                None => Some(Backlog::new(lag, previous.map(|_| self.read_ms).or(times.get(scope)))),
             };
             for (backlog, shortfall) in backlog.iter().flat_map(|backlog| shortfalls.iter().map(move |shortfall| (backlog, shortfall))) {
-                let deadline_ms = backlog.deadline_ms(shortfall.silence_end_ms, &self.outages).min(shortfall.limit_ms);
+                let limit_ms = shortfall.outage_end_ms + WAIT_MS_MAX;
+                let deadline_ms = backlog.deadline_ms(shortfall, &self.outages).min(limit_ms);
                 if self.read_ms < deadline_ms {
-                    coverage.awaited_ms = coverage.awaited_ms.min(shortfall.from_ms);
+                    coverage.awaited.insert(shortfall.from_ms, shortfall.outage_end_ms);
                     survey.awaited.insert(scope, *backlog);
                     survey.deadline_ms = survey.deadline_ms.max(deadline_ms);
-                    survey.limit_ms = survey.limit_ms.max(shortfall.limit_ms);
+                    survey.limit_ms = survey.limit_ms.max(limit_ms);
                 }
             }
             for wider in scope.enclosing() {

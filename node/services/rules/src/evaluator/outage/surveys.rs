@@ -22,8 +22,7 @@ const PAUSE: Duration = Duration::from_millis(900);
 const PAUSE_FACTOR: u32 = 3;
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 const CONCURRENT_READS: usize = 2;
-/// Rules are evaluated without the survey of a selector whose read takes longer, or fails this often while the shards answer.
-const READ_TIMEOUT: Duration = Duration::from_secs(20);
+/// Rules are evaluated without the survey of a selector whose read fails this often while the shards answer.
 const FAILURES_MAX: u32 = 3;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -39,6 +38,8 @@ pub(super) struct Surveys {
 struct SurveyEntry {
     outages: Vec<Outage>,
     survey: Option<Arc<Survey>>,
+    /// The same, or one from before the last outage had ended.
+    previous: Option<Arc<Survey>>,
     /// When the selector could first be read. For its series, an outage that goes on elsewhere has ended then.
     first_read_ms: Option<Timestamp>,
     next_read: Instant,
@@ -47,7 +48,7 @@ struct SurveyEntry {
 
 impl SurveyEntry {
     fn new(outages: &[Outage]) -> Self {
-        Self { outages: outages.to_vec(), survey: None, first_read_ms: None, next_read: Instant::now(), failures: 0 }
+        Self { outages: outages.to_vec(), survey: None, previous: None, first_read_ms: None, next_read: Instant::now(), failures: 0 }
     }
 }
 
@@ -57,6 +58,8 @@ pub(super) struct SurveyRequest<'a> {
     pub(super) scope: QueryScope,
     pub(super) outages: &'a [Outage],
     pub(super) catalog: Arc<RuleCatalog>,
+    /// The group goes on without the surveys that are not read by then.
+    pub(super) deadline: Instant,
 }
 
 /// A selector to survey.
@@ -93,41 +96,52 @@ impl Surveys {
         let entry = Arc::clone(self.entries.lock().entry(key).or_insert_with(|| Arc::new(SurveyEntry::new(request.outages).into())));
         let mut entry = entry.lock().await;
         if !entry.outages.ends_with(request.outages) {
-            *entry = SurveyEntry::new(request.outages);
+            // The end of an outage makes no target wait that the reads before it have not found behind.
+            let start_ms = |outages: &[Outage]| outages.last().map(|outage| outage.start_ms);
+            let previous = entry.previous.take().filter(|_| start_ms(&entry.outages) == start_ms(request.outages));
+            *entry = SurveyEntry { previous, ..SurveyEntry::new(request.outages) };
         }
         let is_final = |survey: &Survey| entry.failures >= FAILURES_MAX || survey.awaited.is_empty() && !selector.may_grow;
         if let Some(survey) = entry.survey.clone().filter(|survey| is_final(survey) || Instant::now() < entry.next_read) {
             return Ok(survey);
         }
         let began = Instant::now();
-        let _permit = self.reads.acquire().await;
         let now_ms = request.node.metadata.time().latest();
         let first_read_ms = entry.first_read_ms.unwrap_or(now_ms);
         let ended = |outage: &Outage| if outage.end_ms == Outage::ONGOING { Outage { end_ms: first_read_ms, ..*outage } } else { *outage };
-        let builder = SurveyBuilder::new(entry.outages.iter().map(ended).collect(), now_ms, offset_ms);
-        let survey = match tokio::time::timeout(READ_TIMEOUT, read(request, selector.matchers, builder)).await {
-            Ok(Ok(builder)) => {
+        let outages = entry.outages.iter().map(ended).collect();
+        let read = async {
+            let _permit = self.reads.acquire().await;
+            let builder = SurveyBuilder::new(outages, request.node.metadata.time().latest(), offset_ms);
+            read(request, selector.matchers, builder).await.map_err(CallError::unavailable)
+        };
+        let survey = match tokio::time::timeout_at(request.deadline, read)
+            .await
+            .unwrap_or_else(|elapsed| Err(CallError::unavailable(elapsed)))
+        {
+            Ok(builder) => {
                 entry.failures = 0;
-                self.finish(request, builder, entry.survey.clone()).await?
+                self.finish(request, builder, entry.previous.clone()).await?
             }
-            failed => {
-                let reason = failed
-                    .as_ref()
-                    .map_or_else(ToString::to_string, |read| read.as_ref().err().map(ToString::to_string).unwrap_or_default());
-                if request.node.querier.is_available(&request.scope, Instant::now() + PROBE_TIMEOUT).await {
-                    entry.failures += if failed.is_err() && entry.failures > 0 { FAILURES_MAX } else { 1 };
+            Err(error) if !request.node.querier.is_available(&request.scope, Instant::now() + PROBE_TIMEOUT).await => return Err(error),
+            Err(error) => {
+                if let Some(survey) = entry.survey.clone().filter(|survey| now_ms < survey.deadline_ms) {
+                    return Ok(survey);
                 }
+                entry.failures = if Instant::now() < request.deadline { entry.failures + 1 } else { FAILURES_MAX };
                 if entry.failures < FAILURES_MAX {
-                    return Err(CallError::Unavailable { reason });
+                    return Err(error);
                 }
                 let workspace = &request.scope.workspace.record.id;
-                tracing::warn!(workspace, reason, "cannot find the samples that an outage has delayed, so rules do not wait for them");
+                tracing::warn!(workspace, %error, "cannot find the samples that an outage has delayed, so rules do not wait for them");
                 Survey::default()
             }
         };
         entry.first_read_ms = Some(first_read_ms);
         entry.next_read = Instant::now() + PAUSE_MAX.min(PAUSE + began.elapsed() * PAUSE_FACTOR);
-        Ok(Arc::clone(entry.survey.insert(Arc::new(survey))))
+        let survey = Arc::new(survey);
+        entry.previous = Some(Arc::clone(&survey));
+        Ok(Arc::clone(entry.survey.insert(survey)))
     }
 
     /// Completes a survey, and notes the targets whose lag has shrunk.

@@ -3,7 +3,7 @@
 use crate::alertmanager::{RuleAlert, RuleTransition, put_rule_alerts, record_rule_transition};
 use crate::group::WorkspaceState;
 use alerting::alertmanager::alert::{Fingerprint, LabelSet};
-use alerting::rules::{ALERT_NAME, Alert, AlertState, RuleState, Transition};
+use alerting::rules::{ALERT_NAME, Alert, AlertState, Lifecycle, RuleState, Transition};
 use model::{Labels, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -98,8 +98,15 @@ fn rule_alerts(state: &WorkspaceState, updates: Vec<Update>, now_ms: Timestamp) 
         let alerts = state.evaluator.rules().map(|rule| &*rule.alerts.0).filter(has_name).flat_map(RuleState::alerts);
         firing.extend(alerts.filter(|alert| alert.state() == AlertState::Firing).map(|alert| Fingerprint::of(&labels_of(alert))));
     }
-    let convert = |update: Update| {
+    let convert = |mut update: Update| {
         let labels = labels_of(&update.alert);
+        // A late incident is not shown if it was silenced at its time, unless it is joined with an earlier one.
+        if let Lifecycle { late: Some(notice), fired_at_ms: Some(start_ms), resolved_at_ms: Some(end_ms), .. } = update.alert.lifecycle
+            && notice.starts_at_ms >= start_ms
+            && state.alertmanager.was_silenced(&labels, start_ms, end_ms)
+        {
+            update.alert.lifecycle.late = None;
+        }
         (update.is_firing || !firing.contains(&Fingerprint::of(&labels))).then(|| update.into_rule_alert(labels, now_ms))
     };
     updates.into_iter().filter_map(convert).collect()
@@ -111,7 +118,7 @@ impl Update {
         let period = alert.lifecycle.firing_period();
         RuleAlert {
             labels,
-            starts_at_ms: period.map_or(alert.lifecycle.active_at_ms, |period| period.starts_at_ms),
+            starts_at_ms: alert.lifecycle.fired_at_ms.unwrap_or(alert.lifecycle.active_at_ms),
             resolved_at_ms: (!is_firing).then(|| period.and_then(|period| period.ends_at_ms).unwrap_or(now_ms)),
             announced_ms: alert.lifecycle.late.map(|notice| notice.announced_ms),
             annotations: alert.annotations,

@@ -1,5 +1,5 @@
 use super::*;
-use alerting::rules::Lifecycle;
+use alerting::rules::{LateNotice, Lifecycle};
 use model::Labels;
 
 pub(super) fn group_id(name: &str) -> GroupId {
@@ -242,4 +242,25 @@ fn waiting_rules_and_late_alerts_have_golden_bytes() {
         assert!(stored.contains(part), "{part} is not in {stored}");
     }
     assert_eq!(serde_json::to_string(&serde_json::from_str::<WorkspaceState>(&stored).unwrap()).unwrap(), stored);
+}
+
+#[test]
+fn a_late_incident_is_shown_unless_a_silence_has_covered_it() {
+    use alerting::alertmanager::{matchers::parse_list, silence::Silence};
+    for (silenced_until_ms, shown_until_ms) in [(70_000, 60_000), (50_000, 135_000)] {
+        let mut state = WorkspaceState::default();
+        let matchers = parse_list("instance=1").unwrap();
+        let silence = Silence { matchers, starts_at_ms: 1000, ends_at_ms: silenced_until_ms, ..Silence::default() };
+        let put = crate::alertmanager::Command::PutSilence { new_id: "s".to_owned(), id: None, silence, expected: None };
+        state.alertmanager.apply(1000, put);
+        let Edit::Alert { rule, change: Change::Put(alert) } = firing(1, 0) else { panic!("not an alert") };
+        let late = Some(LateNotice { announced_ms: 100_000, starts_at_ms: 20_000, shown_until_ms: 135_000 });
+        let lifecycle = Lifecycle { fired_at_ms: Some(20_000), late, ..alert.lifecycle };
+        let resolved = Change::Lifecycle { key: alert.key(), lifecycle: Lifecycle { resolved_at_ms: Some(60_000), ..lifecycle } };
+        for (sequence, change) in (1..).zip([Change::Put(Alert { lifecycle, ..alert }), resolved]) {
+            apply(&mut state, 96_000, Command::Commit(commit("g", sequence, 0, vec![Edit::Alert { rule, change }])));
+        }
+        let stored = &state.alertmanager.alerts().values().next().unwrap().alert;
+        assert_eq!([stored.starts_at_ms, stored.ends_at_ms], [20_000, shown_until_ms]);
+    }
 }

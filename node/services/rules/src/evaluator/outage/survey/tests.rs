@@ -57,6 +57,23 @@ fn a_gap_is_awaited_only_briefly_after_the_first_new_sample() {
 }
 
 #[test]
+fn a_gap_at_the_start_of_a_backlog_is_awaited_like_a_silent_series() {
+    let is_retried = |time_ms| (OUTAGE.start_ms..OUTAGE.start_ms + 20_000).contains(&time_ms);
+    for retry_ms in [30_000, 66_000, 200_000] {
+        let stored = |now_ms| samples(5000, |time_ms| time_ms <= now_ms && (!is_retried(time_ms) || now_ms >= OUTAGE.end_ms + retry_ms));
+        assert_eq!(wait_ms(stored), retry_ms.min(SILENCE_MS_MAX));
+    }
+}
+
+#[test]
+fn a_series_that_begins_in_a_backlog_is_awaited_from_its_first_sample() {
+    let born_ms = OUTAGE.start_ms + 50_000;
+    let newest_ms = |now_ms: i64| (born_ms + (now_ms - OUTAGE.end_ms) * 2).min(now_ms);
+    assert!(wait_ms(|now_ms| samples(5000, |time_ms| (born_ms..=newest_ms(now_ms)).contains(&time_ms))) > 200_000);
+    assert_eq!(wait_ms(|_| samples(5000, |time_ms| time_ms == born_ms)), STALL_MS);
+}
+
+#[test]
 fn a_backlog_is_awaited_while_its_lag_shrinks() {
     let mut random = StdRng::seed_from_u64(1);
     for _ in 0..60 {
@@ -91,9 +108,10 @@ fn neither_a_new_leader_nor_another_outage_renews_the_wait_for_a_silent_series()
     let mut times = BacklogTimes::default();
     times.note(scope("j", "other"), again.end_ms);
     assert_eq!(wait_end_ms(&[OUTAGE, again], again.end_ms, &times, silent), OUTAGE.end_ms + SILENCE_MS_MAX);
-    // A backlog that the second outage has interrupted may resume after it.
+    // A backlog that an outage has interrupted may resume after it.
+    let longer = Outage { end_ms: again.end_ms + 100_000, ..again };
     times.note(scope("j", "i"), OUTAGE.end_ms);
-    assert_eq!(wait_end_ms(&[OUTAGE, again], again.end_ms, &times, silent), again.end_ms + SILENCE_MS_MAX);
+    assert_eq!(wait_end_ms(&[OUTAGE, longer], longer.end_ms, &times, silent), longer.end_ms + STALL_MS);
 }
 
 #[test]
@@ -107,6 +125,6 @@ fn a_target_holds_only_the_scopes_that_contain_it_and_their_number_is_bounded() 
     }
     let survey = builder.finish(None, &BacklogTimes::default());
     assert_eq!(survey.targets, 2 * TARGETS_MAX + 1);
-    let awaited = survey.scopes.iter().filter(|(_, coverage)| coverage.awaited_ms < i64::MAX).map(|(scope, _)| *scope);
+    let awaited = survey.scopes.iter().filter(|(_, coverage)| !coverage.awaited.is_empty()).map(|(scope, _)| *scope);
     assert_eq!(awaited.collect::<std::collections::BTreeSet<_>>(), scope("j", "silent").enclosing().into());
 }
