@@ -175,8 +175,9 @@ impl SurveyBuilder {
             let Some(outage) = self.outages.iter().rfind(|outage| self.is_caused_by(outage, gap.start, gap.end)) else { continue };
             if is_frequent {
                 // Samples from the outage show a sender with a buffer. It may still be retrying the requests that failed first.
-                let is_in_backlog = (outage.start_ms..outage.end_ms - DETECTION_MS).contains(&gap.end);
-                let silence_end_ms = if is_in_backlog { outage.end_ms + SILENCE_MS_MAX } else { gap.end + FILL_MS };
+                let next = self.outages.iter().find(|outage| outage.end_ms >= pair[0].time_ms).unwrap_or(outage);
+                let is_in_backlog = (next.start_ms..next.end_ms - DETECTION_MS).contains(&gap.end);
+                let silence_end_ms = if is_in_backlog { next.end_ms + SILENCE_MS_MAX } else { gap.end + FILL_MS };
                 let shortfall = Shortfall { from_ms: gap.start, outage_end_ms: outage.end_ms, silence_end_ms, has_resumed: false };
                 target.add_shortfall(shortfall, gap.end - gap.start, step_ms);
             }

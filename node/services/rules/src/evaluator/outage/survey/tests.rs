@@ -66,6 +66,16 @@ fn a_gap_at_the_start_of_a_backlog_is_awaited_like_a_silent_series() {
 }
 
 #[test]
+fn scrapes_between_two_outages_are_no_backlog() {
+    // The second outage counts from the last slot, which can precede those scrapes.
+    let again = Outage { start_ms: OUTAGE.end_ms + 1, end_ms: OUTAGE.end_ms + 90_000 };
+    let is_lost =
+        |time_ms| (OUTAGE.start_ms..=OUTAGE.end_ms).contains(&time_ms) || (again.end_ms - 30_000..again.end_ms).contains(&time_ms);
+    let stored = |now_ms| samples(5000, |time_ms| time_ms <= now_ms && !is_lost(time_ms));
+    assert!(wait_end_ms(&[OUTAGE, again], again.end_ms, &BacklogTimes::default(), stored) <= again.end_ms + FILL_MS);
+}
+
+#[test]
 fn a_series_that_begins_in_a_backlog_is_awaited_from_its_first_sample() {
     let born_ms = OUTAGE.start_ms + 50_000;
     let newest_ms = |now_ms: i64| (born_ms + (now_ms - OUTAGE.end_ms) * 2).min(now_ms);
