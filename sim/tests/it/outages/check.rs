@@ -125,7 +125,7 @@ impl Run {
             };
             let shown_until_ms = Some(bounds.deadline_ms(incident.start)).filter(|paged_ms| *paged_ms > incident.start + GRACE_MS);
             let deadline_ms = bounds.deadline_ms(due_ms).max(shown_until_ms.map_or(0, |paged_ms| paged_ms + SHOWN_MS));
-            let is_followed = allowed.iter().any(|next| next.end > due_ms && next.start <= deadline_ms);
+            let is_followed = allowed.iter().any(|next| (next.end > due_ms || next.start > incident.end) && next.start <= deadline_ms);
             if deadline_ms < self.times.end && !is_followed && own.iter().any(|own| own.start <= incident.end && own.end > deadline_ms) {
                 fault("lost or late \"resolved\"", incident.end);
             }

@@ -143,6 +143,12 @@ impl SurveyBuilder {
         until_ms > outage.start_ms - self.offset_ms - PUNCTUAL_MS && from_ms <= outage.end_ms + SILENCE_MS_MAX
     }
 
+    /// Returns the end of a wait for a gap to be filled. It begins at `from_ms`, and again after an outage that interrupts it.
+    fn fill_end_ms(&self, from_ms: Timestamp) -> Timestamp {
+        let is_interruption = |outage: &&Outage| outage.start_ms <= from_ms + FILL_MS && from_ms + DETECTION_MS < outage.end_ms;
+        self.outages.iter().find(is_interruption).map_or(from_ms, |outage| outage.end_ms) + FILL_MS
+    }
+
     /// Returns the usual interval of a series, and the longest that it has without an outage.
     fn intervals_ms(&self, samples: &[SampleTime]) -> (i64, i64) {
         let intervals = || samples.windows(2).filter(|pair| !pair[0].is_stale).map(|pair| pair[0].time_ms..pair[1].time_ms);
@@ -177,7 +183,7 @@ impl SurveyBuilder {
                 // Samples from the outage show a sender with a buffer. It may still be retrying the requests that failed first.
                 let next = self.outages.iter().find(|outage| outage.end_ms >= pair[0].time_ms).unwrap_or(outage);
                 let is_in_backlog = (next.start_ms..next.end_ms - DETECTION_MS).contains(&gap.end);
-                let silence_end_ms = if is_in_backlog { next.end_ms + SILENCE_MS_MAX } else { gap.end + FILL_MS };
+                let silence_end_ms = if is_in_backlog { next.end_ms + SILENCE_MS_MAX } else { self.fill_end_ms(gap.end) };
                 let shortfall = Shortfall { from_ms: gap.start, outage_end_ms: outage.end_ms, silence_end_ms, has_resumed: false };
                 target.add_shortfall(shortfall, gap.end - gap.start, step_ms);
             }
@@ -188,7 +194,9 @@ impl SurveyBuilder {
             let overdue_ms = newest.time_ms + longest_ms;
             let unfilled = self.outages.iter().rfind(|outage| overdue_ms >= outage.start_ms - self.offset_ms - PUNCTUAL_MS);
             if let Some(outage) = unfilled.filter(|outage| overdue_ms <= outage.end_ms) {
-                target.coverage.add_gap(due_ms..outage.end_ms + 1);
+                // A series has not ended just because further outages have used up the wait for it.
+                let cut_short = self.outages.iter().rfind(|later| later.start_ms <= outage.end_ms + SILENCE_MS_MAX).unwrap_or(outage);
+                target.coverage.add_gap(due_ms..cut_short.end_ms + 1);
             }
             if let Some(shortfall) = self.shortfall_at_end(newest.time_ms, due_ms, overdue_ms).filter(|_| is_frequent) {
                 target.add_shortfall(shortfall, (self.read_ms - LATENCY_MS - due_ms).max(0), step_ms);
