@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 const MINUTE_MS: i64 = 60_000;
 const TOPK: &str = "topk(scalar(sum(info)), info)";
+const NESTED: &str = "sum by (pod) (m * on (pod) group_left () info)";
 
 fn distributed(text: &str, params: QueryParams) -> Distributed {
     Distributed::new(Plan::new(&parse_with(text, Options::ALL).expect(text), params).expect(text))
@@ -51,7 +52,7 @@ fn query() -> impl Strategy<Value = String> {
         "max by (pod, team) (info) + 1",
         "label_replace(info, \"team\", \"$1\", \"pod\", \"(.*)\")",
         "label_replace(info, \"pod\", \"\", \"pod\", \".*\")",
-        "sum by (pod) (m * on (pod) group_left () info)",
+        NESTED,
         TOPK,
         "vector(2)",
     ]);
@@ -77,7 +78,8 @@ proptest! {
         let params = if is_range { QueryParams::range(2 * MINUTE_MS, 15 * MINUTE_MS, 70_000) } else { QueryParams::instant(9 * MINUTE_MS) };
         let (general, shards, budget) = (distributed(&text, params), [MemorySource::new(series)], Budget::default());
         // If both sides fail, the left one counts. The general join misses that if only the root can find the left error.
-        let left = text.contains(&format!("({TOPK}) ")).then(|| over_the_wire(&distributed(TOPK, params), TOPK, &shards, &budget));
+        let left = [TOPK, NESTED].into_iter().find(|left| text.contains(&format!("({left}) ")));
+        let left = left.map(|left| over_the_wire(&distributed(left, params), left, &shards, &budget));
         let expected = fingerprint(left.filter(Result::is_err).unwrap_or_else(|| over_the_wire(&general, &text, &shards, &budget)));
         let streamed = general.for_one_shard().expect(&text);
         for budget in [budget.clone(), divided(&budget, task_cost)] {
