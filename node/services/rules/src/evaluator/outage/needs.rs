@@ -6,6 +6,7 @@ use super::scope::TargetScope;
 use super::survey::{Coverage, Survey};
 use super::{Outage, SILENCE_MS_MAX};
 use crate::evaluator::slots::Schedule;
+use crate::evaluator::state::Cursor;
 use model::Timestamp;
 use std::sync::Arc;
 
@@ -110,9 +111,12 @@ impl RuleNeeds {
     /// Returns the end of an outage whose gap lies in a window of the slot, if the alerts that fired by then must not be resolved.
     ///
     /// A restarted Prometheus cannot resolve them either, until they have fired again or have expired in Alertmanager.
-    pub(super) fn keeps_fired_by_ms(&self, scope: TargetScope, outages: &[Outage], slot_ms: Timestamp) -> Option<Timestamp> {
+    pub(super) fn keeps_fired_by_ms(&self, scope: TargetScope, outages: &[Outage], slot: Cursor) -> Option<Timestamp> {
+        let Cursor { slot_ms, interval_ms, .. } = slot;
         let outage = outages.iter().rfind(|outage| outage.start_ms < slot_ms).filter(|_| self.is_alert)?;
-        let until_ms = outage.end_ms.saturating_add(self.for_ms).min(outage.end_ms.max(outage.start_ms + EXPIRY_MS)) + RESOLVE_DELAY_MS;
+        let kept_ms = outage.end_ms.saturating_add(self.for_ms).min(outage.end_ms.max(outage.start_ms + EXPIRY_MS));
+        // The slot that resolves is one interval later than the last that does not.
+        let until_ms = kept_ms + (RESOLVE_DELAY_MS - interval_ms).max(interval_ms).min(RESOLVE_DELAY_MS);
         let is_distorted = |(need, coverage): (&Need, &Coverage)| {
             let window = need.window(slot_ms);
             window.is_range && coverage.gaps.iter().any(|gap| gap.start <= window.end_ms && window.start_ms < gap.end)

@@ -134,7 +134,7 @@ impl RulePlan {
             let takes_part = cursor.next_ms == slot.slot_ms && self.ready.contains(scope);
             let is_after_outage = outages.iter().any(|outage| outage.start_ms < slot.slot_ms && cursor.evaluated_ms < outage.end_ms);
             let unseen_ms = if is_after_outage { (slot.slot_ms - cursor.evaluated_ms - slot.interval_ms).max(0) } else { 0 };
-            (*scope, takes_part.then(|| ScopeTurn { unseen_ms, keeps_fired_by_ms: rule.keeps_fired_by_ms(*scope, outages, slot.slot_ms) }))
+            (*scope, takes_part.then(|| ScopeTurn { unseen_ms, keeps_fired_by_ms: rule.keeps_fired_by_ms(*scope, outages, slot) }))
         };
         RuleTurn(Arc::new(self.cursors.iter().map(turn).collect()))
     }
