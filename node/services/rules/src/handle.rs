@@ -5,6 +5,7 @@ use crate::builtin::fallback::Reported;
 use crate::detours::ReceiverRoutes;
 use crate::evaluator::Cache;
 use crate::evaluator::outage::monitor::WriteMonitor;
+use crate::evaluator::outage::refusals::RefusedWrites;
 use crate::fair_share::{FairShare, Slot};
 use crate::group::Leader;
 use base::config::Address;
@@ -37,6 +38,7 @@ pub struct RulesHandle {
     pub(crate) receiver_routes: ReceiverRoutes,
     pub(crate) rule_cache: Cache,
     pub(crate) write_monitor: WriteMonitor,
+    pub(crate) refused_writes: RefusedWrites,
     pub(crate) rule_templates: FairShare,
     /// Separate from `rule_templates`, so that the rules of a workspace do not delay its notifications.
     notification_templates: FairShare,
@@ -81,6 +83,7 @@ impl RulesHandle {
             receiver_routes: ReceiverRoutes::default(),
             rule_cache: Cache::default(),
             write_monitor: WriteMonitor::default(),
+            refused_writes: RefusedWrites::default(),
             rule_templates: FairShare::for_cores(),
             notification_templates: FairShare::for_cores(),
             test_notifications: test_notification::Limiter::default(),

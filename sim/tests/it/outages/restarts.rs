@@ -8,6 +8,8 @@ use sim::scenario::{self, Cluster, Node, Series};
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
 use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const SCRAPE_INTERVAL_S: u64 = 15;
@@ -24,6 +26,8 @@ struct Server<'c> {
     /// The names of the pods. Those that end in `!` have a fault.
     pods: RefCell<Vec<&'static str>>,
     is_down: Cell<bool>,
+    /// Whether the node notes a refused write each second.
+    is_refusing: Arc<AtomicBool>,
 }
 
 impl Server<'_> {
@@ -85,10 +89,24 @@ impl Server<'_> {
 async fn run(cluster: &Cluster, rules: &str, script: impl AsyncFnOnce(&Server<'_>)) {
     let notifications = Notifications::default();
     let webhook = notifications.clone();
-    cluster.on_start(move |node| webhook.receive_from(node));
+    let is_refusing = Arc::new(AtomicBool::new(false));
+    let switch = Arc::clone(&is_refusing);
+    cluster.on_start(move |node| {
+        webhook.receive_from(node);
+        let rules = Arc::clone(node.rules());
+        let switch = Arc::clone(&switch);
+        node.cluster().tasks().spawn("refusals", async move {
+            loop {
+                if switch.load(Ordering::Relaxed) {
+                    rules.note_refused_write("default");
+                }
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        });
+    });
     let [node] = cluster.start(&[NO_USAGE_TRACKING]).await;
     wait_level(&[node]).await;
-    let server = Server { node, notifications, pods: RefCell::new(vec!["a", "b"]), is_down: Cell::new(false) };
+    let server = Server { node, notifications, pods: RefCell::new(vec!["a", "b"]), is_down: Cell::new(false), is_refusing };
     let script = async {
         server.sleep(20).await;
         call(node, "POST", "/mimir/api/v1/alerts", &alerting::alertmanager::definition::wrap(ALERTMANAGER, &[])).await.assert_status(201);
@@ -214,6 +232,49 @@ fn a_rule_that_is_moved_added_or_relabelled_during_a_wait_waits_for_the_backlog(
             server.sleep(60).await;
             server.assert_paged_once("Blip", backlog_s, 30);
             assert_eq!([server.incidents("Added", 0), server.incidents("Silent", 0)], [[], []]);
+        })
+        .await;
+    });
+}
+
+const GONE: &str = "{alert: Gone, expr: 'absent_over_time(up{job=\"web\", instance=\"a\"}[40s])'}, {alert: Down, expr: 'up == 0'}";
+
+#[test]
+fn a_sender_that_gets_503_causes_no_false_page_and_delays_no_other() {
+    for (refused_after_s, refused_for_s) in [(0, 75), (7, 60), (25, 50)] {
+        scenario::run(async |cluster| {
+            run(cluster, GONE, async |server| {
+                server.is_refusing.store(true, Ordering::Relaxed);
+                server.sleep(refused_after_s).await;
+                let refused_s = server.set_pods(&["b!"]);
+                server.sleep(refused_for_s).await;
+                server.assert_paged_once("Down", refused_s, PAGE_DELAY_S);
+                let times = (refused_s..server.now_s()).step_by(SCRAPE_INTERVAL_S as usize);
+                let samples: Vec<_> = times.map(|time_s| (time_s * 1000, 1.0)).collect();
+                server.node.write("default", &[Series::new("up", &[("job", "web"), ("instance", "a")], &samples)]).await.assert_status(204);
+                server.set_pods(&["a", "b"]);
+                server.sleep(90).await;
+                assert_eq!(server.incidents("Gone", refused_s), []);
+            })
+            .await;
+        });
+    }
+}
+
+#[test]
+fn continued_refusals_do_not_renew_the_wait() {
+    scenario::run(async |cluster| {
+        run(cluster, GONE, async |server| {
+            server.is_refusing.store(true, Ordering::Relaxed);
+            let first_s = server.set_pods(&["b"]);
+            server.sleep(150).await;
+            server.assert_paged_once("Gone", first_s, 90 + 30);
+            server.set_pods(&["a", "b"]);
+            server.sleep(60).await;
+            let second_s = server.set_pods(&["b"]);
+            server.sleep(70).await;
+            let incidents = server.incidents("Gone", second_s);
+            assert!(matches!(&incidents[..], [_, second] if second.start <= 40 + 15), "{incidents:?}");
         })
         .await;
     });

@@ -3,6 +3,7 @@
 //! | Module | Responsibility |
 //! |---|---|
 //! | `monitor` | When each workspace could not be written, as this node saw it |
+//! | `refusals` | When this node began to refuse the writes of a workspace because of overload |
 //! | `record` | The outages on which the reachable nodes agree, on the leader |
 //! | `inputs`, `catalog` | Which samples a rule reads, and which rules write them |
 //! | `scope` | Which of them belong to one alert |
@@ -19,6 +20,7 @@ pub(crate) mod monitor;
 mod needs;
 mod plan;
 mod record;
+pub(crate) mod refusals;
 mod scope;
 mod survey;
 mod surveys;
@@ -46,7 +48,7 @@ const MEMORY_MS: i64 = 3_600_000;
 /// The length of a list of outages.
 const LISTED_MAX: usize = 16;
 
-/// A time in which writes to a workspace may have failed.
+/// A time in which writes to a workspace may have failed. One without a length is a [refusal](Outage::is_refusal).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Outage {
@@ -58,6 +60,12 @@ pub struct Outage {
 impl Outage {
     /// Later than any clock, and small enough to add durations to.
     const ONGOING: Timestamp = Timestamp::MAX / 4;
+
+    /// Whether this is the moment at which a node began to answer writes with 503. Any series can fall behind in the following
+    /// [`SILENCE_MS_MAX`], and is then awaited. Other writes succeed meanwhile, so no slot is skipped.
+    fn is_refusal(&self) -> bool {
+        self.start_ms == self.end_ms
+    }
 
     /// Sorts outages, joins those that overlap, and keeps the newest.
     fn join(outages: &mut Vec<Self>) {

@@ -3,6 +3,7 @@
 use super::usage::{self, UsageRequest};
 use crate::alertmanager::relay;
 use crate::evaluator::external;
+use crate::evaluator::outage::refusals::RefusalSpan;
 use crate::{RulesHandle, alertmanager, evaluator};
 use bytes::Bytes;
 use db_client::state::{decode, encode};
@@ -30,6 +31,8 @@ pub(super) enum Message {
     /// Sent from feature level 11 on.
     Probe(ServerAddress, Duration),
     ExternalAlerts(external::Batch),
+    /// Sent from feature level 12 on.
+    Refusals(RefusalSpan),
 }
 
 /// Sends a request to the rule evaluator of a workspace. The request is repeated while its outcome is unknown.
@@ -83,6 +86,15 @@ pub(crate) fn outages_seen_by<'a>(
     timeout: Duration,
 ) -> BoxFuture<'a, Result<Vec<evaluator::Outage>, CallError>> {
     Box::pin(async move { send(node, store, workspace, &Message::Outages, timeout).await })
+}
+
+/// Tells the leader of a workspace that this node refuses writes that its rules read.
+pub(crate) fn report_refusals<'a>(
+    node: &'a Arc<RulesHandle>,
+    workspace: &'a str,
+    span: RefusalSpan,
+) -> BoxFuture<'a, Result<(), CallError>> {
+    Box::pin(async move { call(node, workspace, &Message::Refusals(span)).await })
 }
 
 /// Has `store` make one attempt of a notification.
@@ -167,6 +179,11 @@ async fn serve(node: &Arc<RulesHandle>, workspace: &str, payload: &[u8]) -> Resu
         Message::Probe(server, timeout) => reply(node.notifier().probe(&server, timeout).await),
         Message::ExternalAlerts(batch) => Box::pin(external::serve(node, workspace, batch)).await.and_then(reply),
         Message::Outages => reply(evaluator::outage::monitor::outages_for_peer(node, workspace)),
+        Message::Refusals(span) => {
+            let leader = leader()?;
+            leader.evaluator().recovery.note_refusals(&leader, span).await?;
+            reply(())
+        }
         Message::Task(task) => reply(evaluator::execute(node, workspace, task).await),
     }
 }

@@ -98,10 +98,13 @@ impl RuleNeeds {
 
     /// Whether a slot is not evaluated, because it lies in an outage that no backlog has filled, or would see no series at all.
     pub(super) fn skips(&self, scope: TargetScope, outages: &[Outage], slot_ms: Timestamp) -> bool {
-        if outages.iter().any(|outage| (outage.start_ms..=outage.end_ms).contains(&slot_ms)) {
+        let mut outages = outages.iter().filter(|outage| !outage.is_refusal());
+        if outages.clone().any(|outage| (outage.start_ms..=outage.end_ms).contains(&slot_ms)) {
             return self.coverages(scope).any(|(need, coverage)| need.is_unfilled(coverage, slot_ms));
         }
-        let Some(last) = outages.last().filter(|last| (last.end_ms..last.end_ms + SILENCE_MS_MAX).contains(&slot_ms)) else { return false };
+        let Some(last) = outages.next_back().filter(|last| (last.end_ms..last.end_ms + SILENCE_MS_MAX).contains(&slot_ms)) else {
+            return false;
+        };
         let sees_no_results = slot_ms - self.reach_ms >= last.start_ms;
         let is_blind =
             |(need, coverage): (&Need, &Coverage)| need.is_blind(coverage, *last, slot_ms) && (need.producer.is_none() || sees_no_results);
@@ -113,7 +116,7 @@ impl RuleNeeds {
     /// A restarted Prometheus cannot resolve them either, until they have fired again or have expired in Alertmanager.
     pub(super) fn keeps_fired_by_ms(&self, scope: TargetScope, outages: &[Outage], slot: Cursor) -> Option<Timestamp> {
         let Cursor { slot_ms, interval_ms, .. } = slot;
-        let outage = outages.iter().rfind(|outage| outage.start_ms < slot_ms).filter(|_| self.is_alert)?;
+        let outage = outages.iter().rfind(|outage| outage.start_ms < slot_ms && !outage.is_refusal()).filter(|_| self.is_alert)?;
         let kept_ms = outage.end_ms.saturating_add(self.for_ms).min(outage.end_ms.max(outage.start_ms + EXPIRY_MS));
         // The slot that resolves is one interval later than the last that does not.
         let until_ms = kept_ms + (RESOLVE_DELAY_MS - interval_ms).max(interval_ms).min(RESOLVE_DELAY_MS);

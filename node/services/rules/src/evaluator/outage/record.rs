@@ -3,7 +3,8 @@
 #[cfg(test)]
 mod tests;
 
-use super::{MEMORY_MS, Outage, REPLAY_MS_MAX, Recovery, WAIT_MS_MAX};
+use super::refusals::RefusalSpan;
+use super::{MEMORY_MS, Outage, REPLAY_MS_MAX, Recovery, SILENCE_MS_MAX, WAIT_MS_MAX};
 use crate::RulesHandle;
 use crate::evaluator::commit::propose;
 use crate::evaluator::state::{Command, State};
@@ -11,6 +12,7 @@ use crate::group::{Leader, outages_seen_by};
 use db_client::CallError;
 use futures::future::join_all;
 use meta::{LEVEL_OUTAGES, LEVEL_WAITING_ALERTS};
+use model::Timestamp;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -29,12 +31,36 @@ pub(super) struct OutageRecord {
     ongoing: Option<Outage>,
     /// Whether the last result had outages.
     is_recovering: bool,
+    /// The last refused write that any node has reported.
+    refused_ms: Option<Timestamp>,
+}
+
+impl OutageRecord {
+    /// Adds the start of `span`, unless it continues earlier refusals or an outage. Those have begun a wait, which is not renewed.
+    fn note_refusals(&mut self, span: RefusalSpan, now_ms: Timestamp) {
+        let earlier_ms = self.ended.iter().chain(&self.ongoing).map(|outage| outage.end_ms).chain(self.refused_ms).max();
+        let is_new = earlier_ms.is_none_or(|earlier_ms| span.first_ms - earlier_ms > SILENCE_MS_MAX);
+        if is_new && now_ms - span.first_ms < SILENCE_MS_MAX {
+            self.ended.push(Outage { start_ms: span.first_ms, end_ms: span.first_ms });
+        }
+        self.refused_ms = self.refused_ms.max(Some(span.last_ms)).min(Some(now_ms));
+    }
 }
 
 impl Recovery {
     /// Adds an outage that the monitors may have missed.
     pub(crate) async fn add(&self, outage: Outage) {
         self.record.lock().await.ended.push(outage);
+    }
+
+    /// Takes the report of a node that refuses writes.
+    pub(crate) async fn note_refusals(&self, leader: &Leader, span: RefusalSpan) -> Result<(), CallError> {
+        let mut record = self.record.lock().await;
+        let now_ms = leader.now()?;
+        leader.read(|state| record.ended.extend(&state.evaluator.outages));
+        record.note_refusals(span, now_ms);
+        Outage::join(&mut record.ended);
+        Ok(())
     }
 
     /// Returns in order the outages that can still affect a slot. `observed` are those of this node's monitor.
@@ -107,7 +133,7 @@ fn suspected_outages(state: &State, observed: &[Outage], record: &OutageRecord) 
     let Some(known_ms) = state.outages_known_until_ms() else { return Vec::new() };
     // Groups with a query offset pass the start of an outage while it lasts.
     let start_ms = record.ongoing.map_or(known_ms, |outage| outage.start_ms.min(known_ms));
-    let start_ms = record.ended.iter().map(|outage| outage.end_ms + 1).fold(start_ms, i64::max);
+    let start_ms = record.ended.iter().filter(|outage| !outage.is_refusal()).map(|outage| outage.end_ms + 1).fold(start_ms, i64::max);
     intersection(observed, &[Outage { start_ms, end_ms: Outage::ONGOING }])
 }
 

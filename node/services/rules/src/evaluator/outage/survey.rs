@@ -35,7 +35,7 @@ pub(super) struct SampleTime {
 /// Which samples the series of one scope have.
 #[derive(Clone, Debug)]
 pub(super) struct Coverage {
-    /// Where the samples that are still awaited begin, each with the end of the outage that has delayed it.
+    /// Where the samples that are still awaited begin, each with the end of the outage or of the refusals that have delayed it.
     pub(super) awaited: BTreeMap<Timestamp, Timestamp>,
     /// The times at which the newest due sample of some series is missing.
     pub(super) gaps: Vec<Range<Timestamp>>,
@@ -125,6 +125,8 @@ pub(super) struct Survey {
     /// When the last wait ends if nothing more arrives, and at the latest.
     pub(super) deadline_ms: Timestamp,
     pub(super) limit_ms: Timestamp,
+    /// Whether writes may still be refused, so that further targets can begin to wait.
+    pub(super) is_open: bool,
 }
 
 impl SurveyBuilder {
@@ -183,7 +185,11 @@ impl SurveyBuilder {
                 // Samples from the outage show a sender with a buffer. It may still be retrying the requests that failed first.
                 let next = self.outages.iter().find(|outage| outage.end_ms >= pair[0].time_ms).unwrap_or(outage);
                 let is_in_backlog = (next.start_ms..next.end_ms - DETECTION_MS).contains(&gap.end);
-                let silence_end_ms = if is_in_backlog { next.end_ms + SILENCE_MS_MAX } else { self.fill_end_ms(gap.end) };
+                let silence_end_ms = match is_in_backlog {
+                    true => next.end_ms + SILENCE_MS_MAX,
+                    false if outage.is_refusal() => outage.end_ms + SILENCE_MS_MAX,
+                    false => self.fill_end_ms(gap.end),
+                };
                 let shortfall = Shortfall { from_ms: gap.start, outage_end_ms: outage.end_ms, silence_end_ms, has_resumed: false };
                 target.add_shortfall(shortfall, gap.end - gap.start, step_ms);
             }
@@ -225,18 +231,26 @@ impl SurveyBuilder {
         match missed.first().filter(|outage| overdue_ms >= outage.start_ms - self.offset_ms - PUNCTUAL_MS) {
             Some(outage) => Some(after(outage, SILENCE_MS_MAX)),
             // It has passed an outage, and may still be catching up.
-            None => earlier.last().filter(|_| overdue_ms + LATENCY_MS < self.read_ms).map(|outage| after(outage, STALL_MS)),
+            None => {
+                let passed = earlier.last().filter(|_| overdue_ms + LATENCY_MS < self.read_ms)?;
+                Some(after(passed, if passed.is_refusal() { SILENCE_MS_MAX } else { STALL_MS }))
+            }
         }
     }
 
     /// `previous` is the last survey of the same outages. Without one, `times` shows which backlogs are arriving.
     pub(super) fn finish(self, previous: Option<&Survey>, times: &BacklogTimes) -> Survey {
         let end_ms = self.outages.last().map_or(Timestamp::MIN, |last| last.end_ms);
-        let mut survey = Survey { targets: self.targets.len(), end_ms, ..Survey::default() };
+        let refusing_until_ms = self.outages.last().filter(|last| last.is_refusal()).map(|last| last.end_ms + SILENCE_MS_MAX);
+        let is_open = refusing_until_ms.is_some_and(|until_ms| self.read_ms < until_ms);
+        let mut survey = Survey { targets: self.targets.len(), end_ms, is_open, ..Survey::default() };
         for (scope, TargetSeries { mut coverage, lag, shortfalls }) in self.targets {
             // A wait that has ended does not begin again.
             let backlog = match previous.filter(|previous| previous.scopes.contains_key(&scope)) {
-                Some(previous) => previous.awaited.get(&scope).map(|backlog| backlog.after(lag, self.read_ms)),
+                Some(previous) => {
+                    let continued = previous.awaited.get(&scope).map(|backlog| backlog.after(lag, self.read_ms));
+                    continued.or_else(|| is_open.then(|| Backlog::new(lag, None)))
+                }
                 // A target that appears between two reads has just delivered samples.
                 None => Some(Backlog::new(lag, previous.map(|_| self.read_ms).or(times.get(scope)))),
             };
@@ -244,7 +258,8 @@ impl SurveyBuilder {
                 let limit_ms = shortfall.outage_end_ms + WAIT_MS_MAX;
                 let deadline_ms = backlog.deadline_ms(shortfall, &self.outages).min(limit_ms);
                 if self.read_ms < deadline_ms {
-                    coverage.awaited.insert(shortfall.from_ms, shortfall.outage_end_ms);
+                    let refused_ms = refusing_until_ms.filter(|_| shortfall.outage_end_ms == end_ms);
+                    coverage.awaited.insert(shortfall.from_ms, refused_ms.unwrap_or(shortfall.outage_end_ms));
                     survey.awaited.insert(scope, *backlog);
                     survey.deadline_ms = survey.deadline_ms.max(deadline_ms);
                     survey.limit_ms = survey.limit_ms.max(limit_ms);

@@ -101,7 +101,8 @@ impl Surveys {
             let previous = entry.previous.take().filter(|_| start_ms(&entry.outages) == start_ms(request.outages));
             *entry = SurveyEntry { previous, ..SurveyEntry::new(request.outages) };
         }
-        let is_final = |survey: &Survey| entry.failures >= FAILURES_MAX || survey.awaited.is_empty() && !selector.may_grow;
+        let is_final =
+            |survey: &Survey| entry.failures >= FAILURES_MAX || survey.awaited.is_empty() && !survey.is_open && !selector.may_grow;
         if let Some(survey) = entry.survey.clone().filter(|survey| is_final(survey) || Instant::now() < entry.next_read) {
             return Ok(survey);
         }

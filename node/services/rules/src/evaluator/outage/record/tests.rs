@@ -1,4 +1,4 @@
-use super::{Outage, OutageRecord, intersection, suspected_outages};
+use super::{Outage, OutageRecord, RefusalSpan, intersection, suspected_outages};
 use crate::evaluator::state::{Command, Commit, Cursor, GroupId, apply};
 use crate::group::WorkspaceState;
 use rand::rngs::StdRng;
@@ -52,4 +52,19 @@ fn a_time_that_was_settled_before_the_clocks_went_back_hides_no_outage() {
     assert!(agreed(&state, &OutageRecord::default(), &[OUTAGE.end_ms]).is_empty());
     state.evaluator.step_back(OUTAGE.start_ms);
     assert_eq!(agreed(&state, &OutageRecord::default(), &[OUTAGE.end_ms]), [OUTAGE]);
+}
+
+#[test]
+fn only_refusals_after_a_pause_begin_a_wait() {
+    let mut record = OutageRecord { ended: vec![Outage { start_ms: 0, end_ms: 100_000 }], ..OutageRecord::default() };
+    let mut begins_wait = |first_s: i64, last_s: i64| {
+        let before = record.ended.len();
+        record.note_refusals(RefusalSpan { first_ms: first_s * 1000, last_ms: last_s * 1000 }, last_s * 1000);
+        record.ended.len() > before
+    };
+    assert!(!begins_wait(105, 105), "the backlog of the outage");
+    assert!(!begins_wait(105, 400));
+    assert!(!begins_wait(450, 450), "another node goes on refusing");
+    assert!(begins_wait(600, 600) && !begins_wait(600, 610));
+    assert!(!begins_wait(800, 900), "a new leader hears of old refusals");
 }
