@@ -1,6 +1,7 @@
 //! The `flotilla` process: builds the database and the services, connects them, and serves them over RPC.
 
 pub mod app;
+mod memory_guard;
 pub mod metrics;
 pub mod recover;
 pub mod rpc;

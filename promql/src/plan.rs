@@ -354,6 +354,12 @@ impl Plan {
         self.node(self.root).grid.steps
     }
 
+    /// The number of operators and operands.
+    #[must_use]
+    pub fn operators(&self) -> usize {
+        self.nodes.len()
+    }
+
     /// The reads that the plan needs, each once.
     #[must_use]
     pub fn fragments(&self) -> &[Select] {

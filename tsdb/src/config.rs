@@ -7,6 +7,8 @@ use std::time::Duration;
 pub struct ShardConfig {
     /// Bytes the head may take before a checkpoint is wanted whatever the log holds.
     pub head_bytes_max: u64,
+    /// Bytes of metric metadata beyond which the leader admits no more.
+    pub metadata_bytes_max: u64,
     /// Log bytes since the last checkpoint at which one is due. A shard with many series waits longer.
     pub log_bytes_max: u64,
     /// Time a replay of the log since the last checkpoint may take, on one core. A shard with many series may take longer.
@@ -27,6 +29,7 @@ impl Default for ShardConfig {
     fn default() -> Self {
         Self {
             head_bytes_max: 512 << 20,
+            metadata_bytes_max: u64::MAX,
             log_bytes_max: 512 << 20,
             replay_max: Duration::from_secs(5),
             age_max: Duration::from_secs(30 * 60),

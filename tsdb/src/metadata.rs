@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 pub const FAMILIES_MAX: usize = 50_000;
 /// Bytes of a help text that are kept.
 pub const HELP_BYTES_MAX: usize = 4096;
+/// The memory of a family without its texts.
+const FAMILY_BYTES: u64 = 128;
 /// Bytes of a family's name and of a unit.
 pub const NAME_BYTES_MAX: usize = 1024;
 
@@ -127,6 +129,11 @@ pub struct Known {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Families {
     by_name: BTreeMap<Box<str>, Known>,
+    bytes: u64,
+}
+
+fn bytes_of(family: &str, help: &str, unit: &str) -> u64 {
+    (family.len() + help.len() + unit.len()) as u64 + FAMILY_BYTES
 }
 
 impl Families {
@@ -143,8 +150,28 @@ impl Families {
         if self.by_name.len() >= FAMILIES_MAX && !self.by_name.contains_key(family) {
             return false;
         }
-        self.by_name.insert(family.into(), Known { kind, help: help.into(), unit: unit.into(), since_ms: time_ms });
+        let replaced = self.by_name.insert(family.into(), Known { kind, help: help.into(), unit: unit.into(), since_ms: time_ms });
+        self.bytes += bytes_of(family, help, unit);
+        self.bytes -= replaced.map_or(0, |known| bytes_of(family, &known.help, &known.unit));
         true
+    }
+
+    /// Estimates the memory of all families.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Keeps of `metadata` what would change a family and fits into `bytes_max`. Returns how many do not fit.
+    pub(crate) fn retain_admitted(&self, metadata: &mut Vec<FamilyMetadata<'_>>, bytes_max: u64) -> usize {
+        metadata.retain(|family| !self.has(family));
+        let changed = metadata.len();
+        let mut free_bytes = bytes_max.saturating_sub(self.bytes);
+        metadata.retain(|new| {
+            let known_bytes = self.get(new.family).map_or(0, |known| bytes_of(new.family, &known.help, &known.unit));
+            let added_bytes = bytes_of(new.family, new.help, new.unit).saturating_sub(known_bytes);
+            free_bytes.checked_sub(added_bytes).map(|left| free_bytes = left).is_some()
+        });
+        changed - metadata.len()
     }
 
     /// Dates changes from after `now_ms` back to it, so that later changes on other shards count as newer.
@@ -204,6 +231,22 @@ mod tests {
         for cut in 0..bytes.len() {
             assert!(Families::default().read(&mut Reader::new(&bytes[..cut])).is_err(), "cut at {cut}");
         }
+    }
+
+    #[test]
+    fn c16_the_leader_admits_metadata_while_it_fits_and_changes_that_need_no_memory() {
+        let help = "h".repeat(1000);
+        let names: Vec<String> = (0..100).map(|number| number.to_string()).collect();
+        let mut offered = names.iter().map(|family| FamilyMetadata { family, kind: MetricKind::Gauge, help: &help, unit: "" }).collect();
+        let mut families = Families::default();
+        assert_eq!(families.retain_admitted(&mut offered, 12_000), 90);
+        assert!(offered.iter().all(|family| families.put(family, 1)));
+        let retyped = FamilyMetadata { kind: MetricKind::Counter, ..offered[0] };
+        let mut offered = vec![offered[1], retyped, FamilyMetadata { family: "new", ..retyped }];
+        assert_eq!((families.retain_admitted(&mut offered, 0), offered), (1, vec![retyped]));
+        let before = families.bytes();
+        families.put(&FamilyMetadata { help: "", ..retyped }, 2);
+        assert_eq!(before - families.bytes(), 1000);
     }
 
     #[test]

@@ -367,12 +367,18 @@ impl Shard {
         self.told.would_pass_over(now_ms, twin)
     }
 
-    /// Keeps of `metadata` what would change what the shard knows.
+    /// Keeps of `metadata` what would change what the shard knows, while it fits. Only the leader calls this.
     pub(crate) fn retain_new_metadata(&self, metadata: &mut Vec<crate::metadata::FamilyMetadata<'_>>) {
         if !metadata.is_empty() {
-            let known = self.told.known_families();
-            metadata.retain(|family| !known.has(family));
+            let dropped = self.told.known_families().retain_admitted(metadata, self.config.metadata_bytes_max);
+            (0..dropped).for_each(|_| crate::metrics::count_metadata_dropped());
         }
+    }
+
+    /// Estimates the memory of the metric metadata.
+    #[must_use]
+    pub fn metadata_bytes(&self) -> u64 {
+        self.told.known_families().bytes()
     }
 
     /// Hands over what is known about metric families, by name; only about one, if it is named.

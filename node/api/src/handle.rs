@@ -3,6 +3,7 @@
 use crate::access::{Gate, Recorder};
 use crate::admin::health::Monitor;
 use crate::admin::profiles::Profiles;
+use crate::http::listings::Listings;
 use crate::prometheus::status::Build;
 use crate::replacement::ReplacementState;
 use cluster::ClusterHandle;
@@ -50,6 +51,7 @@ pub struct ApiHandle {
     audit: Recorder,
     monitor: Monitor,
     profiles: Profiles,
+    listings: Listings,
     replacement: ReplacementState,
     start_time_ms: i64,
 }
@@ -66,9 +68,14 @@ impl ApiHandle {
             audit: Recorder::default(),
             monitor: Monitor::default(),
             profiles: Profiles::default(),
+            listings: Listings::default(),
             replacement: ReplacementState::default(),
             start_time_ms,
         }
+    }
+
+    pub(crate) fn listings(&self) -> &Listings {
+        &self.listings
     }
 
     /// The cluster layer.

@@ -20,6 +20,7 @@ pub mod error;
 pub mod etag;
 pub mod extract;
 pub mod json;
+pub(crate) mod listings;
 pub(crate) mod mistake;
 pub mod params;
 pub mod respond;

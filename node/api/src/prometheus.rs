@@ -5,7 +5,7 @@ mod alerts_api;
 pub mod cardinality_api;
 mod compat;
 pub(crate) mod cost_report;
-mod delivery;
+pub(crate) mod delivery;
 pub mod exemplars_api;
 pub mod family_api;
 pub mod features_api;

@@ -8,6 +8,7 @@
 //! | `cors` | what pages of other origins may do |
 //! | `host` | the host names that browsers may use without access control |
 //! | `write_alignment` | the common start of the writes of many senders |
+//! | `memory` | the memory of documents and of large responses |
 //! | `dispatch` | the handler of each endpoint |
 //! | `data_plane` | the workspaces of a request that reads or writes series, rules or alerts |
 
@@ -16,6 +17,7 @@ mod data_plane;
 mod dispatch;
 mod drain;
 mod host;
+mod memory;
 mod request_target;
 pub mod router;
 pub mod serve;

@@ -5,7 +5,7 @@ use super::gaps::marked;
 use super::query_api::read_error;
 use crate::ApiHandle;
 use crate::admin::limits_api::ensure_level;
-use crate::http::error::{ApiError, ErrorType};
+use crate::http::error::ApiError;
 use crate::http::json::{write_labels, write_list, write_string};
 use crate::http::params::Params;
 use crate::http::respond;
@@ -66,21 +66,8 @@ impl Asked {
         let shards = shards_in_range(workspace, i64::MIN, i64::MAX).len();
         let kind = ReadKind::Cardinality { shards, label: label.map(str::to_owned) };
         let spec = ReadSpec { matcher_sets: vec![matchers], limit: Some(self.limit), ..ReadSpec::new(kind, self.since_ms, i64::MAX) };
-        let told = read(node, workspace, spec).await?;
-        let limit = self.limit;
-        let merged = node.cluster().compute(move || {
-            let told = told.iter().filter_map(|found| if let Found::Cardinality(told) = found { Some(told.as_slice()) } else { None });
-            Cardinality::merge(told, limit)
-        });
-        let internal = |error: &dyn std::fmt::Display| ApiError::new(ErrorType::Internal, error);
-        merged.await.map_err(|error| internal(&error))?.map_err(|error| internal(&error))
+        super::tsdb_api::count_series(node, workspace, spec).await
     }
-}
-
-async fn read(node: &ApiHandle, workspace: &WorkspaceRecord, spec: ReadSpec) -> Result<Vec<Found>, ApiError> {
-    let cancel = CancelOnDrop::default();
-    let deadline = Instant::now() + node.cluster().config().query.timeout;
-    scatter(node.storage(), workspace, spec, deadline, &cancel.cancelled).await.map_err(read_error)
 }
 
 fn selector(node: &ApiHandle, params: &Params) -> Result<Vec<Matcher>, ApiError> {
@@ -173,7 +160,9 @@ async fn read_active_series(node: &ApiHandle, workspace: &WorkspaceRecord, param
     let since_ms = node.cluster().time().latest().saturating_sub(ACTIVE_MS);
     let spec = ReadSpec { matcher_sets: vec![matchers], memory: Some(memory), ..ReadSpec::new(ReadKind::SeriesSample, since_ms, i64::MAX) };
     let mut series: BTreeSet<Labels> = BTreeSet::new();
-    for found in read(node, workspace, spec).await? {
+    let cancel = CancelOnDrop::default();
+    let deadline = Instant::now() + node.cluster().config().query.timeout;
+    for found in scatter(node.storage(), workspace, spec, deadline, &cancel.cancelled).await.map_err(read_error)? {
         if let Found::SeriesSample { series: found, .. } = found {
             series.extend(found);
         }

@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 /// Bytes of a response that are handed to the server at once. A shorter response is not charged.
-pub(super) const CHUNK_BYTES: usize = 256 << 10;
+pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 
 /// Answers a request that reads labels or metadata. `handler` charges its claim, and runs again if that is aborted.
 pub(super) async fn buffered<F>(node: &ApiHandle, handler: impl FnMut(Claim) -> F) -> Result<Response, ApiError>
@@ -39,7 +39,7 @@ impl From<ReadError> for ApiError {
 }
 
 /// Charges `claim` for a response whose body is in memory.
-pub(super) fn charged(mut response: Response, claim: Claim, timeout: Duration) -> Response {
+pub(crate) fn charged(mut response: Response, claim: Claim, timeout: Duration) -> Response {
     let Some(length) = response.body().size_hint().exact().filter(|length| *length > CHUNK_BYTES as u64) else { return response };
     claim.pin(length);
     response.headers_mut().insert(CONTENT_LENGTH, length.into());

@@ -28,17 +28,29 @@ pub async fn status(node: &ApiHandle, workspace: &WorkspaceRecord, params: &Para
     let limit = limit(params)?;
     let shards = shards_in_range(workspace, i64::MIN, i64::MAX).len();
     let spec = ReadSpec { limit: Some(limit), ..ReadSpec::new(ReadKind::Cardinality { shards, label: None }, i64::MIN, i64::MAX) };
-    let cancel = CancelOnDrop::default();
+    let merged = count_series(node, workspace, spec).await?;
+    let warnings = Gaps::of([workspace], [(i64::MIN, i64::MAX)]).warnings();
+    Ok(marked(respond::json(body(&merged, &warnings)), &warnings))
+}
+
+/// Reads the statistics of all shards within the query memory, and merges them.
+pub(super) async fn count_series(node: &ApiHandle, workspace: &WorkspaceRecord, spec: ReadSpec) -> Result<Cardinality, ApiError> {
     let deadline = Instant::now() + node.cluster().config().query.timeout;
-    let told = scatter(node.storage(), workspace, spec, deadline, &cancel.cancelled).await.map_err(read_error)?;
-    let internal = |error: &dyn std::fmt::Display| ApiError::new(ErrorType::Internal, error);
+    let limit = spec.limit.unwrap_or(0);
+    let attempt = |memory| {
+        let spec = ReadSpec { memory: Some(memory), gathered: std::sync::Arc::default(), ..spec.clone() };
+        async move {
+            let cancel = CancelOnDrop::default();
+            scatter(node.storage(), workspace, spec, deadline, &cancel.cancelled).await
+        }
+    };
+    let (told, _memory) = node.storage().admit_read(false).run(deadline, attempt).await.map_err(read_error)?;
     let merged = node.cluster().compute(move || {
         let told = told.iter().filter_map(|found| if let Found::Cardinality(told) = found { Some(told.as_slice()) } else { None });
         Cardinality::merge(told, limit)
     });
-    let merged = merged.await.map_err(|error| internal(&error))?.map_err(|error| internal(&error))?;
-    let warnings = Gaps::of([workspace], [(i64::MIN, i64::MAX)]).warnings();
-    Ok(marked(respond::json(body(&merged, &warnings)), &warnings))
+    let internal = |error: &dyn std::fmt::Display| ApiError::new(ErrorType::Internal, error);
+    merged.await.map_err(|error| internal(&error))?.map_err(|error| internal(&error))
 }
 
 fn limit(params: &Params) -> Result<usize, ApiError> {

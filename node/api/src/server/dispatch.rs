@@ -16,12 +16,25 @@ use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse, Response};
+use futures::FutureExt;
 use model::limits::WORKSPACES_PER_QUERY_MAX;
 use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Answers a request that has been admitted.
 pub(super) async fn dispatch(
+    node: &Arc<ApiHandle>,
+    endpoint: Endpoint,
+    path: &HashMap<String, String>,
+    granted: Granted,
+    request: Request<Body>,
+    trail: &mut Trail,
+) -> Response {
+    let handler = |request| handle(node, endpoint, path, granted, request, trail).boxed();
+    super::memory::within_budget(node, endpoint, request, handler).await.into_response()
+}
+
+async fn handle(
     node: &Arc<ApiHandle>,
     endpoint: Endpoint,
     path: &HashMap<String, String>,

@@ -52,7 +52,7 @@ impl LocalNode for Database {
     }
 
     fn workers(&self) -> &Lane {
-        self.cluster.queries()
+        self.query.service_workers()
     }
 
     fn exposition(&self) -> Option<&Exposition> {

@@ -228,7 +228,8 @@ impl<'a> WriteContext<'a> {
         }
         let record = &self.workspace.record;
         let SplitRequest { samples, metadata, .. } = *split;
-        if let Err(retry_after) = leases::take(self.node.limits(), record, Metered::Samples, samples).await {
+        let take = if matches!(self.source, Source::Rules(_)) { leases::take_for_rule } else { leases::take };
+        if let Err(retry_after) = take(self.node.limits(), record, Metered::Samples, samples).await {
             self.node.limits().precedence().refused(&record.id);
             self.discard("rate_limited", samples);
             self.node.rate_refusals().note(record);

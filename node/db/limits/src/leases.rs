@@ -10,6 +10,8 @@
 //! What is left of a lease goes back with the next question. A new leader begins with what the nodes heard that the one before had left.
 //! A node's part is what it let in of late, and no less than an equal one: who is within the rate is not refused because a leader died,
 //! for most senders drop what is answered with 429. All parts together are less than twice the rate.
+//!
+//! Rules may borrow up to one burst from the future. Other requests are refused until that is repaid, so they cannot crowd rules out.
 
 use crate::LimitsHandle;
 use cluster::peers::{header, request};
@@ -74,7 +76,7 @@ struct Asked {
     store: u64,
     /// What the request at hand needs.
     wanted: f64,
-    /// What is left of the lease before.
+    /// What is left of the lease before. Negative if rules have borrowed.
     left: f64,
     /// How many a second were let in since the question before.
     used: f64,
@@ -106,7 +108,7 @@ impl Lender {
         lent.users.retain(|_, at| now.saturating_sub(*at) < FORGOTTEN_AFTER);
         lent.users.insert(store, now);
         let equal = 1.0 / lent.users.len() as f64;
-        lent.bucket.put_back(left);
+        lent.bucket = adjusted(lent.bucket, rate, left, now);
         let mut granted = 0.0;
         if lent.bucket.take(rate, wanted, now).is_ok() {
             // Others may need theirs.
@@ -195,6 +197,22 @@ impl Lease {
         self.alone = Some((bucket, now + LEASE));
     }
 
+    /// Admits a request that was refused, unless the workspace would then owe more than a burst. The next question reports the debt.
+    fn borrow(&mut self, rate: Rate, wanted: f64, now: Duration) -> bool {
+        let own_rate = if self.alone.is_some() { rate.share(self.part.unwrap_or(1.0)) } else { rate };
+        let known = self.known.map_or(0.0, |(level, at)| level + now.saturating_sub(at).as_secs_f64() * rate.per_second);
+        let level = self.alone.map_or(known + self.tokens, |(mut bucket, _)| bucket.level(own_rate, now));
+        if level - wanted.min(own_rate.burst) < -own_rate.burst {
+            return false;
+        }
+        match &mut self.alone {
+            Some((bucket, _)) => *bucket = adjusted(*bucket, own_rate, -wanted, now),
+            None => self.tokens -= wanted,
+        }
+        self.used.0 += wanted;
+        true
+    }
+
     /// Takes back what was let in and not used.
     fn put_back(&mut self, number: f64) {
         match &mut self.alone {
@@ -203,6 +221,11 @@ impl Lease {
         }
         self.used.0 = (self.used.0 - number).max(0.0);
     }
+}
+
+/// Adds `tokens`, which may be negative.
+fn adjusted(mut bucket: Bucket, rate: Rate, tokens: f64, now: Duration) -> Bucket {
+    Bucket::new(bucket.level(rate, now) + tokens, now)
 }
 
 fn wait(missing: f64, rate: Rate) -> Duration {
@@ -290,6 +313,25 @@ pub fn take<'a>(node: &'a LimitsHandle, workspace: &'a WorkspaceRecord, of: Mete
             Verdict::Refuse(after) => Err(after),
             Verdict::LetIn | Verdict::Ask => Ok(()),
         }
+    })
+}
+
+/// As [`take`], for the query or the results of a rule, which may borrow.
+///
+/// # Errors
+/// Rules alone exceed the rate: when to come again.
+pub fn take_for_rule<'a>(
+    node: &'a LimitsHandle,
+    workspace: &'a WorkspaceRecord,
+    of: Metered,
+    number: u32,
+) -> BoxFuture<'a, Result<(), Duration>> {
+    Box::pin(async move {
+        let Err(after) = take(node, workspace, of, number).await else { return Ok(()) };
+        let Some(rate) = of.rate(&workspace.quotas) else { return Ok(()) };
+        let own = node.leases().book(of).of(&workspace.id, |id| node.cluster().meta().workspace(id).is_some());
+        let has_borrowed = own.lease.lock().await.borrow(rate, f64::from(number), node.cluster().clock().monotonic());
+        if has_borrowed { Ok(()) } else { Err(after) }
     })
 }
 

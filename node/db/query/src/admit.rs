@@ -4,17 +4,27 @@
 //! it is, which then goes to the end of the ring: one that sends a thousand queries does not keep another's one waiting for all of
 //! them. One that runs as many as it may is passed over. How long a query may wait is its caller's to say; dropping the future leaves the
 //! queue.
+//!
+//! Rules go before queries, until they hold half of the slots. While rules run on the node, queries leave a tenth of the slots to them.
 
 use meta::state::WorkspaceRecord;
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 /// Queries of one workspace that may wait, per place that it has to run.
 const WAITING_PER_WORKSPACE: usize = 10;
 /// Queries of all workspaces that may wait, per place to run.
 const WAITING_PER_PLACE: usize = 50;
+/// One slot in this many is reserved for rules, rounded to the nearest.
+const RESERVE_DIVISOR: usize = 10;
+/// The reserve lasts this long after a rule has asked for a slot.
+const RESERVE_LIFETIME: Duration = Duration::from_secs(600);
+/// At most this many rules overtake one query that could have run.
+const OVERTAKES_MAX: u32 = 8;
 
 /// Why a query may not even wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -57,7 +67,7 @@ pub struct QuerySlots {
     queue: Arc<Mutex<Queue>>,
 }
 
-/// Whenever its lock is free, no query waits that may run.
+/// After each release, no query waits that may run.
 #[derive(Debug)]
 struct Queue {
     /// Determines how many queries may wait.
@@ -65,6 +75,12 @@ struct Queue {
     free: usize,
     /// Queries that read each workspace now.
     running: HashMap<Arc<str>, usize>,
+    running_rules: usize,
+    /// When a rule last asked for a slot.
+    rule_arrived: Option<Instant>,
+    /// The rules that wait, oldest first. The rule evaluator bounds them for each workspace.
+    waiting_rules: VecDeque<Waiter>,
+    /// The queries that wait.
     waiting: usize,
     next_ticket: u64,
     /// By the first workspace that they read.
@@ -77,6 +93,9 @@ struct Queue {
 struct Waiter {
     ticket: u64,
     reads: Arc<[Reads]>,
+    is_rule: bool,
+    /// How many rules have got a slot that it could have had.
+    overtakes: u32,
     place: oneshot::Sender<Place>,
 }
 
@@ -85,6 +104,7 @@ struct Waiter {
 pub struct Place {
     slots: Option<QuerySlots>,
     reads: Arc<[Reads]>,
+    is_rule: bool,
 }
 
 impl Place {
@@ -101,7 +121,7 @@ impl Place {
     pub fn rest(mut self) -> Option<Resting> {
         let (first, others) = self.reads.split_first()?;
         let slots = self.slots.take()?;
-        slots.release(|queue| queue.end(others));
+        slots.release(|queue| queue.end(others, self.is_rule));
         Some(Resting { slots, of: first.clone() })
     }
 }
@@ -122,7 +142,7 @@ impl Drop for Resting {
 impl Drop for Place {
     fn drop(&mut self) {
         if let Some(slots) = self.slots.take() {
-            slots.release(|queue| queue.end(&self.reads));
+            slots.release(|queue| queue.end(&self.reads, self.is_rule));
         }
     }
 }
@@ -146,6 +166,9 @@ impl QuerySlots {
             concurrency,
             free: slots.max(1),
             running: HashMap::new(),
+            running_rules: 0,
+            rule_arrived: None,
+            waiting_rules: VecDeque::new(),
             waiting: 0,
             next_ticket: 0,
             waiters: HashMap::new(),
@@ -162,13 +185,21 @@ impl QuerySlots {
     /// # Panics
     /// The queue has lost a waiter, which is a bug.
     pub async fn acquire(&self, reads: Arc<[Reads]>) -> Result<Place, TooManyQueries> {
+        self.acquire_as(reads, false).await
+    }
+
+    /// As [`Self::acquire`], for a query or a rule. A rule is never refused.
+    pub(crate) async fn acquire_as(&self, reads: Arc<[Reads]>, is_rule: bool) -> Result<Place, TooManyQueries> {
         let (waiting, place) = {
             let mut queue = self.queue.lock();
-            if queue.has_place(&reads) {
-                queue.begin(&reads);
-                return Ok(self.place(reads));
+            if is_rule {
+                queue.rule_arrived = Some(Instant::now());
             }
-            let (ticket, place) = queue.join(&reads)?;
+            if queue.has_place(&reads, is_rule) {
+                queue.begin(&reads, is_rule);
+                return Ok(self.place(reads, is_rule));
+            }
+            let (ticket, place) = queue.join(&reads, is_rule)?;
             (Waiting { slots: self, reads, ticket: Some(ticket) }, place)
         };
         let place = place.await.expect("a waiter leaves the queue with a place or by itself");
@@ -182,20 +213,20 @@ impl QuerySlots {
         self.queue.lock().waiting
     }
 
-    fn place(&self, reads: Arc<[Reads]>) -> Place {
-        Place { slots: Some(self.clone()), reads }
+    fn place(&self, reads: Arc<[Reads]>, is_rule: bool) -> Place {
+        Place { slots: Some(self.clone()), reads, is_rule }
     }
 
     /// Lets those run that may after `end`.
     fn release(&self, end: impl FnOnce(&mut Queue)) {
         let mut queue = self.queue.lock();
         end(&mut queue);
-        while let Some(Waiter { reads, place, .. }) = queue.next() {
-            queue.begin(&reads);
+        while let Some(Waiter { reads, place, is_rule, .. }) = queue.next() {
+            queue.begin(&reads, is_rule);
             // Where the waiter has just gone, the place is given back here, not by its own drop, which would take the lock again.
-            if let Err(mut unclaimed) = place.send(self.place(reads)) {
+            if let Err(mut unclaimed) = place.send(self.place(reads, is_rule)) {
                 unclaimed.slots = None;
-                queue.end(&unclaimed.reads);
+                queue.end(&unclaimed.reads, is_rule);
             }
         }
     }
@@ -207,21 +238,30 @@ fn first(reads: &[Reads]) -> Arc<str> {
 }
 
 impl Queue {
-    fn has_place(&self, reads: &[Reads]) -> bool {
-        self.free > 0 && reads.iter().all(|one| self.has_room(one))
+    fn has_place(&self, reads: &[Reads], is_rule: bool) -> bool {
+        self.free > if is_rule { 0 } else { self.free_reserve() } && reads.iter().all(|one| self.has_room(one))
+    }
+
+    /// Returns how many slots queries must leave free.
+    fn free_reserve(&self) -> usize {
+        let has_rules = self.rule_arrived.is_some_and(|arrived| arrived.elapsed() < RESERVE_LIFETIME);
+        let reserve = if has_rules { (self.concurrency + RESERVE_DIVISOR / 2) / RESERVE_DIVISOR } else { 0 };
+        reserve.saturating_sub(self.running_rules)
     }
 
     fn has_room(&self, one: &Reads) -> bool {
         self.running.get(&one.workspace).is_none_or(|running| *running < one.running_max)
     }
 
-    fn begin(&mut self, reads: &[Reads]) {
+    fn begin(&mut self, reads: &[Reads], is_rule: bool) {
         self.free -= 1;
+        self.running_rules += usize::from(is_rule);
         reads.iter().for_each(|one| *self.running.entry(Arc::clone(&one.workspace)).or_default() += 1);
     }
 
-    fn end(&mut self, reads: &[Reads]) {
+    fn end(&mut self, reads: &[Reads], is_rule: bool) {
         self.free += 1;
+        self.running_rules -= usize::from(is_rule);
         reads.iter().for_each(|one| self.end_of(one));
     }
 
@@ -233,7 +273,15 @@ impl Queue {
         }
     }
 
-    fn join(&mut self, reads: &Arc<[Reads]>) -> Result<(u64, oneshot::Receiver<Place>), TooManyQueries> {
+    fn join(&mut self, reads: &Arc<[Reads]>, is_rule: bool) -> Result<(u64, oneshot::Receiver<Place>), TooManyQueries> {
+        let (place, receiver) = oneshot::channel();
+        let ticket = self.next_ticket;
+        self.next_ticket += 1;
+        let waiter = Waiter { ticket, reads: Arc::clone(reads), is_rule, overtakes: 0, place };
+        if is_rule {
+            self.waiting_rules.push_back(waiter);
+            return Ok((ticket, receiver));
+        }
         let node_max = self.concurrency * WAITING_PER_PLACE;
         if self.waiting >= node_max {
             return Err(TooManyQueries::Node { waiting_max: node_max });
@@ -243,21 +291,36 @@ impl Queue {
         if self.waiters.get(&name).is_some_and(|waiters| waiters.len() >= waiting_max) {
             return Err(TooManyQueries::Workspace { waiting_max });
         }
-        let (place, receiver) = oneshot::channel();
-        let ticket = self.next_ticket;
-        self.next_ticket += 1;
         if !self.waiters.contains_key(&name) {
             self.turns.push_back(Arc::clone(&name));
         }
-        self.waiters.entry(name).or_default().push_back(Waiter { ticket, reads: Arc::clone(reads), place });
+        self.waiters.entry(name).or_default().push_back(waiter);
         self.waiting += 1;
         Ok((ticket, receiver))
     }
 
+    /// Returns the position in `turns`, and in that workspace's queue, of the next query that may run.
+    fn next_query(&self) -> Option<(usize, usize)> {
+        let may_run = |name: &Arc<str>| self.waiters.get(name)?.iter().position(|waiter| self.has_place(&waiter.reads, false));
+        self.turns.iter().enumerate().find_map(|(turn, name)| Some((turn, may_run(name)?)))
+    }
+
+    /// Returns the position of the next rule that may run. It is the oldest of the workspaces that hold the fewest slots.
+    fn next_rule(&self) -> Option<usize> {
+        let may_run = self.waiting_rules.iter().enumerate().filter(|(_, waiter)| self.has_place(&waiter.reads, true));
+        may_run.min_by_key(|(_, waiter)| self.running.get(&first(&waiter.reads))).map(|(at, _)| at)
+    }
+
     /// Takes out who is next of those that may run.
     fn next(&mut self) -> Option<Waiter> {
-        let may_run = |name: &Arc<str>| self.waiters.get(name)?.iter().position(|waiter| self.has_place(&waiter.reads));
-        let (turn, at) = self.turns.iter().enumerate().find_map(|(turn, name)| Some((turn, may_run(name)?)))?;
+        let rule = self.next_rule();
+        let Some((turn, at)) = self.next_query() else { return self.waiting_rules.remove(rule?) };
+        let query = self.waiters.get_mut(self.turns.get(turn)?)?.get_mut(at)?;
+        let may_overtake = self.running_rules < (self.concurrency / 2).max(1) && query.overtakes < OVERTAKES_MAX;
+        if let Some(rule) = rule.filter(|_| may_overtake) {
+            query.overtakes += 1;
+            return self.waiting_rules.remove(rule);
+        }
         let name = self.turns.remove(turn)?;
         let waiters = self.waiters.get_mut(&name)?;
         let waiter = waiters.remove(at)?;
@@ -271,6 +334,7 @@ impl Queue {
     }
 
     fn leave(&mut self, reads: &[Reads], ticket: u64) {
+        self.waiting_rules.retain(|waiter| waiter.ticket != ticket);
         let name = first(reads);
         let Some(waiters) = self.waiters.get_mut(&name) else { return };
         let before = waiters.len();

@@ -144,7 +144,7 @@ impl Question {
             Either::Right(response) => {
                 let answer =
                     Box::pin(self.receive(node, shard, response, deadline)).await.inspect_err(|error| self.memory.note_error(error))?;
-                return node.cluster().compute(move || then(answer)).await.map_err(|error| unavailable(&error.to_string()));
+                return node.workers_for(&self.memory).run(move || then(answer)).await.map_err(|error| unavailable(&error.to_string()));
             }
         };
         self.compute(node, execution, Unfinished::new(shard, store), deadline, then).await
@@ -235,7 +235,7 @@ impl Question {
                 }
                 answer.bytes += payload.len() as u64;
                 let (fragment, budget) = (Arc::clone(&self.spec.fragment), self.budget.clone());
-                let frame = node.cluster().compute(move || Frame::decode(&payload, &fragment, &budget)).await;
+                let frame = node.workers_for(&self.memory).run(move || Frame::decode(&payload, &fragment, &budget)).await;
                 let frame = frame.map_err(|e| unavailable(e.to_string()))?;
                 let frame = frame.map_err(|error| match error {
                     DecodeError::Budget(error) => ReadError::OverBudget(error),

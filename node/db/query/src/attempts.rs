@@ -17,17 +17,26 @@ use storage::read::fragment_service::ReadError;
 use storage::read::memory::{Admission, Claim};
 use tokio::time::Instant;
 
+/// From this attempt on, a query no longer gives its memory to younger rules.
+const ATTEMPTS_BEHIND_RULES: u32 = 5;
+
 /// What kind of request it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Class {
     Query,
-    /// Has a larger part of the reserve. The rule evaluator limits how many slots rules take.
+    /// Goes first for slots and memory, and has a larger part of the reserve.
     Rule {
         /// Without this, a rule that needs the cold store fails with [`ReadError::NeedsDownload`].
         may_download: bool,
     },
     /// A streamed remote read, which has a stream slot.
     Stream,
+}
+
+impl Class {
+    pub(crate) fn is_rule(self) -> bool {
+        matches!(self, Self::Rule { .. })
+    }
 }
 
 /// See the module.
@@ -39,12 +48,13 @@ pub(crate) struct Attempts {
     large_slot: Option<Place>,
     cold_slot: Option<Place>,
     queued: Duration,
+    started: u32,
 }
 
 impl Attempts {
     pub(crate) fn new(node: &QueryHandle, class: Class) -> Self {
-        let admission = node.storage().admit_read(matches!(class, Class::Rule { .. }));
-        Self { class, admission, slot: Mutex::default(), large_slot: None, cold_slot: None, queued: Duration::ZERO }
+        let admission = node.storage().admit_read(class.is_rule());
+        Self { class, admission, slot: Mutex::default(), large_slot: None, cold_slot: None, queued: Duration::ZERO, started: 0 }
     }
 
     /// Waits until the next attempt may run. The caller must have dropped the previous claim.
@@ -57,6 +67,11 @@ impl Attempts {
     ) -> Result<Claim, QueryError> {
         let began = Instant::now();
         active.waits();
+        self.started += 1;
+        // No request lives longer than the timeout, so this one becomes older than all others that were not moved ahead.
+        if self.started == if self.class.is_rule() { 1 } else { ATTEMPTS_BEHIND_RULES } {
+            self.admission.move_ahead(node.cluster().config().query.timeout);
+        }
         if self.admission.downloads().is_allowed() {
             (*self.slot.get_mut(), self.large_slot) = (None, None);
             if self.class == (Class::Rule { may_download: false }) {
@@ -72,7 +87,7 @@ impl Attempts {
                 self.large_slot = Some(frontend::wait_for_extra_slot(node.large_slots(), workspaces, active, deadline).await?);
             }
             if self.slot.get_mut().is_none() {
-                let slot = frontend::wait(node, workspaces, active, deadline).await?;
+                let slot = frontend::wait(node, workspaces, self.class, active, deadline).await?;
                 *self.slot.get_mut() = Some(slot);
             }
         }

@@ -292,7 +292,8 @@ impl Run<'_> {
                         // Large answers are merged while other shards still compute.
                         if unmerged_bytes >= UNMERGED_BYTES_MAX {
                             let earlier = std::mem::take(&mut unmerged);
-                            gather = compute(node, move || add(&mut gather, earlier).map(|()| gather)).await??;
+                            gather =
+                                compute(node.workers_for(&self.job.memory), move || add(&mut gather, earlier).map(|()| gather)).await??;
                             unmerged_bytes = 0;
                         }
                         unmerged_bytes += answer.frames.iter().map(Frame::heap_bytes).sum::<u64>();
@@ -310,7 +311,7 @@ impl Run<'_> {
             self.shards.sort_by_key(|stats| stats.shard);
         }
         let finish = move || add(&mut gather, unmerged).and_then(|()| gather.finish_steps(&distributed));
-        Ok(compute(self.node, finish).await??)
+        Ok(compute(self.node.workers_for(&self.job.memory), finish).await??)
     }
 
     /// Divides a plan between the shards and this node.
@@ -450,7 +451,7 @@ impl Run<'_> {
         let gathered = try_join_all(fetches).await?;
         let (budget, text) = (self.job.budget.clone(), self.job.text.to_owned());
         let source = GatheredSource::new(gathered.into_iter().flatten());
-        Ok(compute(self.node, move || plan.evaluate(&text, &source, &budget)).await??)
+        Ok(compute(self.node.workers_for(&self.job.memory), move || plan.evaluate(&text, &source, &budget)).await??)
     }
 
     async fn fetch(&self, member: &Member, id: SelectId, spec: ReadSpec) -> Result<Vec<(SelectId, Vec<RawSeries>)>, ReadError> {
@@ -500,6 +501,6 @@ fn add(gather: &mut Gather, answers: Vec<Frames>) -> Result<(), EvalError> {
     })
 }
 
-async fn compute<T: Send + 'static>(node: &QueryHandle, work: impl FnOnce() -> T + Send + 'static) -> Result<T, QueryError> {
-    node.cluster().compute(work).await.map_err(|_| QueryError::Aborted)
+async fn compute<T: Send + 'static>(workers: &base::compute::Lane, work: impl FnOnce() -> T + Send + 'static) -> Result<T, QueryError> {
+    workers.run(work).await.map_err(|_| QueryError::Aborted)
 }

@@ -30,6 +30,9 @@ use storage::read::scatter::shards_in_range;
 use tokio::time::Instant;
 use tsdb::TimeRange;
 
+/// The memory of one operator in all copies of a plan, and of its state during the evaluation.
+const OPERATOR_BYTES: u64 = 1024;
+
 /// A query as it was asked.
 #[derive(Clone, Debug)]
 pub struct QueryRequest {
@@ -93,14 +96,14 @@ pub fn run<'a>(node: &'a QueryHandle, workspaces: &'a Federation, request: Query
     Box::pin(async move {
         let began = Instant::now();
         span::set_detail(&request.text);
-        charge(node, workspaces).await?;
+        charge(node, workspaces, Class::Query).await?;
         let expr = span::timed("parse", super::parse::query(node, &request.text)).await?;
         blocked::check_query(node, workspaces, &request.text, &expr)?;
         run_charged(node, workspaces, request, &expr, began, Class::Query).await
     })
 }
 
-/// As [`run`], for a rule, whose text is already parsed. Rules have a reserve of memory, and blocked queries do not apply to them.
+/// As [`run`], for a rule, whose text is already parsed. Rules go before other queries, and blocked queries do not apply to them.
 ///
 /// # Errors
 /// See [`QueryError`]. Without `may_download`, a rule fails if it needs the cold store.
@@ -113,8 +116,9 @@ pub fn run_parsed<'a>(
 ) -> BoxFuture<'a, Result<Answer, QueryError>> {
     Box::pin(async move {
         let began = Instant::now();
-        charge(node, workspaces).await?;
-        run_charged(node, workspaces, request, expr, began, Class::Rule { may_download }).await
+        let class = Class::Rule { may_download };
+        charge(node, workspaces, class).await?;
+        run_charged(node, workspaces, request, expr, began, class).await
     })
 }
 
@@ -128,7 +132,7 @@ async fn run_charged(
 ) -> Result<Answer, QueryError> {
     request.params.use_start_timestamps |= workspaces.has_delta_counters();
     let plan = Plan::new(expr, request.params)?;
-    if !matches!(class, Class::Rule { .. }) {
+    if !class.is_rule() {
         crate::usage::note_query(node, workspaces, &request.text, &plan);
     }
     check_length(workspaces, &plan)?;
@@ -150,7 +154,7 @@ async fn run_charged(
             () = active.handle().cancelled() => return Err(EvalError::Cancelled.into()),
             // What kept a read is told before, see `engine::patience`.
             () = tokio::time::sleep_until(deadline) => return Err(EvalError::TimedOut.into()),
-            outcome = memory.attempt(Box::pin(query.answer(plan.clone()))) => outcome,
+            outcome = memory.attempt(Box::pin(query.answer(&plan))) => outcome,
         };
         if let Some(answer) = outcome {
             break (answer, memory.clone());
@@ -170,10 +174,11 @@ async fn run_charged(
 }
 
 /// Takes the query from the rate of each workspace that it reads, or from none.
-pub(crate) async fn charge(node: &QueryHandle, workspaces: &Federation) -> Result<(), QueryError> {
+pub(crate) async fn charge(node: &QueryHandle, workspaces: &Federation, class: Class) -> Result<(), QueryError> {
+    let take = if class.is_rule() { leases::take_for_rule } else { leases::take };
     let _stage = span::stage("rate_limit");
     for (charged, member) in workspaces.members().iter().enumerate() {
-        if leases::take(node.limits(), &member.workspace.record, Metered::Queries, 1).await.is_err() {
+        if take(node.limits(), &member.workspace.record, Metered::Queries, 1).await.is_err() {
             let before = &workspaces.members()[..charged];
             before.iter().for_each(|member| node.limits().leases().put_back(Metered::Queries, member.id(), 1));
             metrics::count_refused_query(member.id(), "rate_limited");
@@ -206,12 +211,18 @@ fn check_length(workspaces: &Federation, plan: &Plan) -> Result<(), QueryError> 
     Err(QueryError::TooLong { length: DisplayDuration(length_ms), limit: DisplayDuration(limit_ms) })
 }
 
-pub(crate) async fn wait(node: &QueryHandle, workspaces: &Federation, active: &Active, deadline: Instant) -> Result<Place, QueryError> {
+pub(crate) async fn wait(
+    node: &QueryHandle,
+    workspaces: &Federation,
+    class: Class,
+    active: &Active,
+    deadline: Instant,
+) -> Result<Place, QueryError> {
     let reads = workspaces.members().iter().map(|member| Reads::of(&member.workspace.record)).collect();
     let place = tokio::select! {
         biased;
         () = active.handle().cancelled() => Err(QueryError::QueueCancelled),
-        place = tokio::time::timeout_at(deadline, node.slots().acquire(reads)) => match place {
+        place = tokio::time::timeout_at(deadline, node.slots().acquire_as(reads, class.is_rule())) => match place {
             Ok(place) => place.map_err(QueryError::TooMany),
             Err(_) => Err(QueryError::QueueTimeout),
         },
@@ -321,7 +332,9 @@ struct Query<'a> {
 }
 
 impl Query<'_> {
-    async fn answer(&self, plan: Plan) -> Result<Answered, QueryError> {
+    async fn answer(&self, plan: &Plan) -> Result<Answered, QueryError> {
+        self.memory.anticipate(plan.operators() as u64 * OPERATOR_BYTES)?;
+        let plan = plan.clone();
         let params = self.request.params;
         let is_wanted = self.request.cache && !self.request.partial_response && self.node.results().takes(self.expr, &plan);
         // Results of several workspaces are not kept: what they include cannot be told by one shard map.

@@ -7,12 +7,14 @@ use crate::cache::ResultCache;
 use crate::log::QueryLog;
 use crate::pace::Pace;
 use crate::usage::{Outbox, Tracker};
+use base::compute::Lane;
 use cluster::ClusterHandle;
 use limits::LimitsHandle;
 use model::lru::ByteLru;
 use model::regex::RegexCache;
 use std::sync::Arc;
 use storage::StorageHandle;
+use storage::read::memory::Claim;
 
 /// The state of this layer, and the layers below it.
 #[derive(Debug)]
@@ -22,6 +24,7 @@ pub struct QueryHandle {
     stream_slots: QuerySlots,
     large_slots: QuerySlots,
     cold_slots: QuerySlots,
+    service_workers: Lane,
     pace: Pace,
     active: ActiveQueries,
     query_log: QueryLog,
@@ -42,6 +45,7 @@ impl QueryHandle {
             stream_slots: QuerySlots::new(config.max_concurrency / 2),
             large_slots: QuerySlots::part_of(config.max_concurrency, 4),
             cold_slots: QuerySlots::with_queue_of(limits.cluster().config().cold.query_concurrency, config.max_concurrency),
+            service_workers: Lane::for_queries(),
             pace: Pace::default(),
             active: ActiveQueries::default(),
             query_log: QueryLog::default(),
@@ -52,6 +56,17 @@ impl QueryHandle {
             blocked_patterns: blocked::Cache::new(ByteLru::new(blocked::CACHE_BYTES)),
             limits,
         }
+    }
+
+    /// The worker pool of rules and the other services. Heavy queries cannot fill it.
+    #[must_use]
+    pub fn service_workers(&self) -> &Lane {
+        &self.service_workers
+    }
+
+    /// Returns the worker pool for the request that holds `claim`.
+    pub(crate) fn workers_for(&self, claim: &Claim) -> &Lane {
+        if claim.ticket().is_rule { &self.service_workers } else { self.cluster().queries() }
     }
 
     /// The cluster layer.

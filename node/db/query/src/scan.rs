@@ -103,7 +103,7 @@ impl Session {
         let began = Instant::now();
         let is_charged = purpose != Purpose::Survey;
         if is_charged {
-            frontend::charge(node, workspaces).await?;
+            frontend::charge(node, workspaces, Class::Query).await?;
             blocked::check(node, workspaces, || selector_texts(selections))?;
             selections.iter().for_each(|one| usage::note_selectors(node, workspaces, &one.matcher_sets, one.start_ms, None));
         }
@@ -114,7 +114,11 @@ impl Session {
             Purpose::Stream => Some(frontend::wait_for_extra_slot(node.stream_slots(), workspaces, &active, deadline).await?),
             Purpose::Samples | Purpose::Federate | Purpose::Survey => None,
         };
-        let class = if purpose == Purpose::Stream { Class::Stream } else { Class::Query };
+        let class = match purpose {
+            Purpose::Stream => Class::Stream,
+            Purpose::Survey => Class::Rule { may_download: true },
+            Purpose::Samples | Purpose::Federate => Class::Query,
+        };
         Ok(Self {
             node: Arc::clone(node),
             workspaces: workspaces.clone(),

@@ -39,7 +39,7 @@ pub async fn run<'a, T>(
     mut work: impl FnMut(Claim, Instant) -> BoxFuture<'a, Result<T, QueryError>>,
 ) -> Result<(T, Claim), QueryError> {
     let deadline = Instant::now() + node.cluster().config().query.timeout;
-    frontend::charge(node, workspaces).await?;
+    frontend::charge(node, workspaces, Class::Query).await?;
     let now_ms = node.cluster().clock().now_ms();
     let (workspace, text, client) = (workspaces.name(), text.to_owned(), client.to_owned());
     let active =

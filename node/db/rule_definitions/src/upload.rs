@@ -14,17 +14,26 @@ const NAME_BYTES_MAX: usize = 512;
 /// The limit before [`LEVEL_MIMIR_RULES`].
 const OLD_NAME_CHARS_MAX: usize = 128;
 
+/// A compiled rule takes about this much, and [`TEXT_COPIES`] times its text.
+const RULE_BYTES: u64 = 1536;
+const TEXT_COPIES: u64 = 4;
+/// No rule is written in fewer bytes.
+const RULE_TEXT_BYTES_MIN: u64 = 16;
+
 /// Rule groups and rules.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Count {
     groups: u64,
     rules: u64,
+    /// The estimated memory of the compiled rules.
+    bytes: u64,
 }
 
 impl Count {
     fn add(&mut self, other: Self) {
         self.groups += other.groups;
         self.rules += other.rules;
+        self.bytes += other.bytes;
     }
 }
 
@@ -120,7 +129,11 @@ async fn parse(node: &RuleDefinitions, data: &str) -> Result<RuleFile, UploadErr
 async fn check_quotas(node: &RuleDefinitions, id: &str, files: BTreeMap<String, Option<String>>) -> Result<(), UploadError> {
     let Some(workspace) = node.metadata.view().workspace(id) else { return Ok(()) };
     let quotas = workspace.record.quotas.clone();
-    if quotas.max_rule_groups.is_none() && quotas.max_rules.is_none() {
+    let bytes_max = node.local.config().storage.memory_bytes;
+    let stored_bytes: u64 = workspace.record.service.rules.values().map(|definition| definition.data.bytes() as u64).sum();
+    let text_bytes = stored_bytes + files.values().flatten().map(|data| data.len() as u64).sum::<u64>();
+    let must_fit = text_bytes * (RULE_BYTES / RULE_TEXT_BYTES_MIN + TEXT_COPIES) <= bytes_max;
+    if quotas.max_rule_groups.is_none() && quotas.max_rules.is_none() && must_fit {
         return Ok(());
     }
     let mut known = BTreeMap::new();
@@ -129,7 +142,7 @@ async fn check_quotas(node: &RuleDefinitions, id: &str, files: BTreeMap<String, 
     }
     let counted = node.local.compute(move || before_and_after(&known, &files));
     let (before, after) = counted.await.map_err(LoadError::from)?;
-    exceeded(&quotas, before, after).map_or(Ok(()), Err)
+    exceeded(&quotas, bytes_max, before, after).map_or(Ok(()), Err)
 }
 
 /// What all definitions hold before and after `files` replace or remove those of their names.
@@ -152,13 +165,16 @@ fn count(data: &str) -> Count {
     let Ok(document) = yaml::parse(&bytes, yaml::Dialect::Standard) else { return Count::default() };
     let groups = document.root.get("groups").and_then(yaml::Node::as_list).unwrap_or_default();
     let rules = groups.iter().filter_map(|group| group.get("rules")?.as_list()).map(<[_]>::len).sum::<usize>();
-    Count { groups: groups.len() as u64, rules: rules as u64 }
+    Count { groups: groups.len() as u64, rules: rules as u64, bytes: rules as u64 * RULE_BYTES + bytes.len() as u64 * TEXT_COPIES }
 }
 
 /// Returns the limit that is exceeded.
-fn exceeded(quotas: &Quotas, before: Count, after: Count) -> Option<UploadError> {
-    let limits =
-        [("rule groups", quotas.max_rule_groups, before.groups, after.groups), ("rules", quotas.max_rules, before.rules, after.rules)];
+fn exceeded(quotas: &Quotas, bytes_max: u64, before: Count, after: Count) -> Option<UploadError> {
+    let limits = [
+        ("rule groups", quotas.max_rule_groups, before.groups, after.groups),
+        ("rules", quotas.max_rules, before.rules, after.rules),
+        ("rule memory (--storage.memory)", Some(bytes_max), before.bytes, after.bytes),
+    ];
     limits.into_iter().find_map(|(what, limit, before, after)| {
         let limit = limit.filter(|limit| after > *limit && after > before)?;
         Some(UploadError::Quota { what, limit, actual: after })
@@ -178,8 +194,9 @@ mod tests {
     fn rules_of_all_definitions_count_together_and_one_that_shrinks_them_passes() {
         let known = BTreeMap::from([("a".to_owned(), definition(&[3, 2])), ("b".to_owned(), definition(&[1]))]);
         let (before, after) = before_and_after(&known, &BTreeMap::from([("b".to_owned(), Some(definition(&[1, 1])))]));
-        assert_eq!((before, after), (Count { groups: 3, rules: 6 }, Count { groups: 4, rules: 7 }));
-        let exceeded = |quotas: &Quotas, before, after| exceeded(quotas, before, after).map(|error| error.to_string());
+        assert_eq!([before.groups, before.rules, after.groups, after.rules], [3, 6, 4, 7]);
+        assert!(exceeded(&Quotas::default(), after.bytes - 1, before, after).unwrap().to_string().contains("--storage.memory"));
+        let exceeded = |quotas: &Quotas, before, after| exceeded(quotas, u64::MAX, before, after).map(|error| error.to_string());
         let limits = |max_rule_groups, max_rules| Quotas { max_rule_groups, max_rules, ..Quotas::default() };
         assert_eq!(exceeded(&limits(Some(4), Some(7)), before, after), None);
         let text = exceeded(&limits(Some(4), Some(6)), before, after);

@@ -89,7 +89,7 @@ pub fn describe() {
     describe_gauge!(QUERY_MEMORY_WAITING, "Readers that are waiting for query memory. Queries that wait for a slot do not count.");
     describe_counter!(
         QUERY_RESTARTS,
-        "Reads that released their memory to start again, by reason: `full`, or `preempted` by an older request."
+        "Reads that released their memory to start again, by reason: `full`, `preempted` by an older request or a rule, or `node_full`."
     );
     describe_counter!(SCRUBBED_BYTES, "Bytes read by the scrubber.");
     describe_counter!(SCRUBBED_DAMAGED, "Damaged parts found by the scrubber.");

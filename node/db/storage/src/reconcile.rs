@@ -491,6 +491,7 @@ async fn destroy(node: &StorageHandle, stray: &ShardIdentity) -> Result<(), Reco
 fn shard_config(node: &StorageHandle) -> ShardConfig {
     ShardConfig {
         head_bytes_max: node.cluster().shares().heads,
+        metadata_bytes_max: node.cluster().shares().heads / 4,
         log_bytes_max: LOG_SINCE_CHECKPOINT_MAX,
         cold_settle: node.cluster().config().cold.settle,
         ..ShardConfig::default()

@@ -155,3 +155,24 @@ proptest! {
         prop_assert!(world.passed <= most + 1e-6, "{} of {most}", world.passed);
     }
 }
+
+proptest! {
+    /// A flood at three nodes, beside rules that ask for a share of the rate.
+    #[test]
+    fn c9_rules_within_the_rate_are_not_refused_beside_a_flood_and_both_keep_the_rate(share in 0.1f64..3.0, has_leader: bool) {
+        let mut world = World::new(3);
+        let leader = has_leader.then_some((0, 1));
+        let wanted = RATE.per_second * share / 10.0;
+        for round in 0..1200 {
+            (0..30).for_each(|request| _ = world.write(request % 3, 10.0, leader));
+            let node = round % 3;
+            if !world.write(node, wanted, leader) {
+                let has_borrowed = world.leases[node].borrow(RATE, wanted, world.now);
+                world.passed += if has_borrowed { wanted } else { 0.0 };
+                prop_assert!(has_borrowed || share > 0.9, "round {round}");
+            }
+            world.pass(100);
+        }
+        prop_assert!(world.passed <= 120.0 * RATE.per_second + 3.0 * RATE.burst, "{}", world.passed);
+    }
+}

@@ -157,3 +157,92 @@ async fn a_query_of_several_workspaces_counts_in_each() {
     drop(of_both);
     assert_eq!(slots.queue.lock().free, 4);
 }
+
+type Pending<'a> = std::pin::Pin<Box<dyn Future<Output = Result<Place, TooManyQueries>> + 'a>>;
+
+/// Requests that hold their slots until the test ends them.
+struct Requests<'a> {
+    slots: &'a QuerySlots,
+    waiting: Vec<Pending<'a>>,
+    running: VecDeque<Place>,
+}
+
+impl<'a> Requests<'a> {
+    fn new(slots: &'a QuerySlots) -> Self {
+        Self { slots, waiting: Vec::new(), running: VecDeque::new() }
+    }
+
+    fn arrive(&mut self, reads: Arc<[Reads]>, is_rule: bool) {
+        self.waiting.push(Box::pin(self.slots.acquire_as(reads, is_rule)));
+        self.poll();
+    }
+
+    fn end(&mut self, at: usize) {
+        self.running.remove(at);
+        self.poll();
+    }
+
+    fn poll(&mut self) {
+        self.waiting.retain_mut(|request| request.now_or_never().map(|slot| self.running.extend(slot)).is_none());
+    }
+
+    fn rules(&self) -> usize {
+        self.running.iter().filter(|slot| slot.is_rule).count()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rule_runs_at_once_beside_a_full_queue_of_queries_that_never_end() {
+    let slots = QuerySlots::new(20);
+    let mut requests = Requests::new(&slots);
+    requests.arrive(one("a"), true);
+    requests.end(0);
+    (0..250).for_each(|_| requests.arrive(one("a"), false));
+    assert_eq!((requests.running.len(), slots.waiting()), (18, 200));
+    requests.arrive(one("a"), true);
+    assert_eq!(requests.rules(), 1);
+    requests.end(18);
+    tokio::time::sleep(RESERVE_LIFETIME).await;
+    requests.end(0);
+    assert_eq!(requests.running.len(), 20, "a node without rules reserves nothing");
+}
+
+#[tokio::test]
+async fn rules_go_first_within_the_limit_of_their_workspace_and_starve_no_query() {
+    let slots = QuerySlots::new(20);
+    let mut requests = Requests::new(&slots);
+    (0..5).for_each(|_| requests.arrive(of(&["a"], 1), false));
+    (0..20).for_each(|_| requests.arrive(of(&["a"], 1), true));
+    let next = |_| {
+        requests.end(0);
+        assert_eq!(requests.running.len(), 1);
+        if requests.rules() == 1 { 'r' } else { 'q' }
+    };
+    assert_eq!((0..18).map(next).collect::<String>(), "rrrrrrrrqrrrrrrrrq");
+}
+
+proptest::proptest! {
+    /// Each step adds a request of one of eight workspaces, or ends one.
+    #[test]
+    fn rules_get_half_of_the_slots_and_leave_the_other_half_to_waiting_queries(
+        concurrency in 2usize..24,
+        steps in proptest::collection::vec((0..5u8, 0..8usize), 1..300),
+    ) {
+        let slots = QuerySlots::new(concurrency);
+        let mut requests = Requests::new(&slots);
+        for (kind, number) in steps {
+            let rules_before = requests.rules();
+            let had_queries = slots.waiting() > 0;
+            match kind {
+                0..=2 => requests.arrive(one(&number.to_string()), kind > 0),
+                _ => requests.end(number % requests.running.len().max(1)),
+            }
+            let queue = slots.queue.lock();
+            assert_eq!((queue.free + requests.running.len(), queue.running_rules), (concurrency, requests.rules()));
+            assert!(queue.free == 0 || queue.waiting_rules.is_empty(), "a rule waits beside a free slot");
+            assert!(queue.free <= queue.free_reserve() || queue.waiting == 0, "a query waits beside a free slot");
+            let has_grown = requests.rules() > rules_before;
+            assert!(!(has_grown && had_queries && requests.rules() > concurrency / 2), "rules take more than half");
+        }
+    }
+}

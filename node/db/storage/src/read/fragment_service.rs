@@ -175,12 +175,14 @@ fn read(local: &LocalShard, view: &ReadView, spec: &ReadSpec, cancelled: &Atomic
         ReadKind::Exemplars => exemplars(view, sets, spec).map(Found::Exemplars),
         ReadKind::Metadata { family } => {
             let mut families = Vec::new();
+            spec.anticipate(if family.is_some() { 0 } else { local.shard.metadata_bytes() * COPIES as u64 })?;
             local.shard.families(family.as_deref(), |family, known| families.push((family.to_owned(), known.clone())));
             Ok(Found::Metadata(families))
         }
         ReadKind::Cardinality { shards, label } => {
             let (limit, is_of_all) = (spec.limit.unwrap_or(0), spec.matcher_sets.is_empty() && spec.start_ms == i64::MIN);
             let duplicates = spec.duplicates.get(&local.id);
+            spec.anticipate(local.shard.series_memory().label_bytes)?;
             Ok(Found::Cardinality(match label {
                 None if is_of_all => local.shard.cardinality(limit, *shards, duplicates),
                 label => local.shard.cardinality_of(sets, spec.start_ms, label.as_deref(), limit, *shards, duplicates),
@@ -188,7 +190,7 @@ fn read(local: &LocalShard, view: &ReadView, spec: &ReadSpec, cancelled: &Atomic
         }
         ReadKind::MovedSeries => Ok(Found::Cardinality(local.shard.moved_series(spec.start_ms))),
         ReadKind::DayVolume => {
-            spec.memory.as_ref().map_or(Ok(()), |claim| claim.anticipate(local.shard.day_volume_bytes()))?;
+            spec.anticipate(local.shard.day_volume_bytes())?;
             let volume = Day::of(spec.start_ms).map_or(Ok(None), |day| local.shard.day_volume(day, cancelled));
             // A measurement that was canceled has no result, and fails below.
             volume.map(|volume| Found::Cardinality(volume.unwrap_or_default().encode())).map_err(StorageError::from)

@@ -111,6 +111,16 @@ impl QueryMemory {
         self.0.capacity.general
     }
 
+    /// Notes whether the process is close to its memory limit. While it is, only the reserve is used, and each call aborts the largest
+    /// running read. Such a read starts again afterwards.
+    pub fn set_node_full(&self, is_full: bool) {
+        self.0.update(|state| {
+            if let Some(signal) = state.ledger.set_node_full(is_full).and_then(|victim| state.signals.get(&victim)) {
+                signal.abort(signal.granted_bytes.load(Ordering::SeqCst), "node_full");
+            }
+        });
+    }
+
     /// Returns the ticket of a request that arrives at this node.
     #[must_use]
     pub fn ticket(&self, arrived_ms: i64, store: u64, is_rule: bool) -> Ticket {
@@ -139,6 +149,11 @@ impl Admission {
     #[must_use]
     pub fn downloads(&self) -> &Downloads {
         &self.downloads
+    }
+
+    /// Makes the request count as older by `time`. It must hold no claim.
+    pub fn move_ahead(&mut self, time: Duration) {
+        self.ticket.arrived_ms = self.ticket.arrived_ms.saturating_sub(model::time::millis(time));
     }
 
     /// Whether an attempt has shown that the request is too large for the reserve.

@@ -131,6 +131,11 @@ impl ReadSpec {
     pub(crate) fn hold(&self, bytes: usize) -> Result<(), ReadError> {
         self.memory.as_ref().map_or(Ok(()), |claim| claim.hold(bytes as u64))
     }
+
+    /// Grows the read's claim ahead of an allocation of about `bytes`.
+    pub(crate) fn anticipate(&self, bytes: u64) -> Result<(), ReadError> {
+        self.memory.as_ref().map_or(Ok(()), |claim| claim.anticipate(bytes))
+    }
 }
 
 /// What a read found.
@@ -211,7 +216,7 @@ pub enum ReadError {
     #[error("{}{}", .0, setting_hint(.0))]
     OverBudget(promql::EvalError),
     /// Other readers held the node's query memory until the deadline, or too many are waiting for it.
-    #[error("other queries are using all of --query.memory")]
+    #[error("other queries are using all of --query.memory, or the node is close to the memory limit of its machine")]
     MemoryBusy,
     /// The read needs something from the cold store, and its request may not download yet. See [`Claim::note_error`].
     #[error("the read needs days from the cold store")]

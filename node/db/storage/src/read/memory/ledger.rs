@@ -11,10 +11,10 @@ use std::collections::BTreeMap;
 /// The reserve is one part in this many of the budget.
 const RESERVE_DIVISOR: u64 = 9;
 
-/// The age of a request, which is the same on all nodes and for all attempts. The lower ticket is the older one.
+/// The age of a request, which is the same on all nodes and never decreases. The lower ticket is the older one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket {
-    /// Cluster time of its arrival.
+    /// Cluster time of its arrival, or earlier if it goes before others.
     pub arrived_ms: i64,
     /// The store that received it.
     pub store: u64,
@@ -103,11 +103,12 @@ pub(super) struct Ledger {
     reserve_bytes: u64,
     waiting: usize,
     next_id: u64,
+    is_node_full: bool,
 }
 
 impl Ledger {
     pub(super) fn new(capacity: Capacity) -> Self {
-        Self { capacity, entries: BTreeMap::new(), general_bytes: 0, reserve_bytes: 0, waiting: 0, next_id: 0 }
+        Self { capacity, entries: BTreeMap::new(), general_bytes: 0, reserve_bytes: 0, waiting: 0, next_id: 0, is_node_full: false }
     }
 
     pub(super) fn used_bytes(&self) -> u64 {
@@ -159,6 +160,15 @@ impl Ledger {
     pub(super) fn pin(&mut self, key: Key, bytes: u64) {
         let is_in_reserve = self.fits_reserve(key, bytes);
         self.put(key, Entry { bytes, state: State::Pinned, is_in_reserve });
+    }
+
+    /// Closes or opens the general pool. While it is closed, aborts and returns its largest running claim.
+    pub(super) fn set_node_full(&mut self, is_full: bool) -> Option<Key> {
+        self.is_node_full = is_full;
+        let running = self.entries.iter().filter(|(_, entry)| is_full && entry.state == State::Running && entry.general_bytes() > 0);
+        let victim = *running.max_by_key(|(_, entry)| entry.bytes)?.0;
+        self.abort(victim);
+        Some(victim)
     }
 
     /// Grants memory to waiting claims, oldest first, and preempts younger claims for the oldest.
@@ -214,7 +224,7 @@ impl Ledger {
                 !is_overtaking && total - oldest.general_bytes() <= self.capacity.general / 2
             }
         };
-        is_allowed && total <= self.capacity.general
+        is_allowed && total <= self.capacity.general && !self.is_node_full
     }
 
     /// Returns the claims of older requests that compete for the general pool, oldest first.

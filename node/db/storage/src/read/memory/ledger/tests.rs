@@ -53,6 +53,22 @@ fn a_response_is_not_preempted_and_nobody_is_preempted_in_vain() {
     assert_eq!(ledger.schedule(), [(other, Event::Preempted)]);
 }
 
+#[test]
+fn a_full_node_aborts_the_largest_read_and_serves_small_ones_until_it_has_memory_again() {
+    let mut ledger = ledger();
+    let [small, large] = [(1, 100), (2, 200)].map(|(sequence, bytes)| running(&mut ledger, ticket(sequence), bytes).unwrap());
+    assert_eq!(ledger.set_node_full(false), None);
+    assert_eq!(ledger.set_node_full(true), Some(large));
+    ledger.leave(large);
+    assert!(!ledger.grow(small, 101));
+    assert!(running(&mut ledger, ticket(3), 10).is_some());
+    assert!(running(&mut ledger, Ticket { is_rule: true, ..ticket(4) }, 50).is_some());
+    let again = ledger.enter(ticket(2), 200);
+    assert_eq!(ledger.schedule(), []);
+    ledger.set_node_full(false);
+    assert_eq!(ledger.schedule(), [(again, Event::Granted)]);
+}
+
 /// The work of a query on one node.
 #[derive(Clone, Debug, Default)]
 struct Part {
