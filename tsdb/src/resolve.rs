@@ -6,7 +6,8 @@ mod standby;
 #[cfg(test)]
 mod tests;
 
-pub use admission::{Admission, NewSeries};
+pub(crate) use admission::estimated_bytes;
+pub use admission::{Admission, NewRow, NewSeries, Rejection};
 pub(crate) use refused::RefusedSeries;
 
 use crate::entry::{self, ColumnsBuilder, Continuing, Created, Origin, PartContent, PartKey, RulesVersion, SeriesRef};
@@ -91,7 +92,7 @@ impl EntryBuilder {
     /// # Errors
     /// See [`PartError`]; the entry is then as before.
     pub fn add_part(&mut self, shard: &Shard, input: PartInput<'_>) -> Result<(), PartError> {
-        self.add_part_with(shard, input, &Continuing::default(), |_| Admission::Admit)
+        self.add_part_with(shard, input, &Continuing::default(), |_, _| Admission::Admit)
     }
 
     /// As [`EntryBuilder::add_part`]. If the part has series that are not in the head, `admit` decides what becomes of them.
@@ -104,7 +105,7 @@ impl EntryBuilder {
         shard: &Shard,
         input: PartInput<'_>,
         continuing: &Continuing,
-        admit: impl FnOnce(NewSeries) -> Admission,
+        admit: impl FnOnce(NewSeries, &[NewRow<'_>]) -> Admission,
     ) -> Result<(), PartError> {
         let PartInput { batch_id, generation, origin, rows } = input;
         self.may_compress = shard.rules_version() >= RulesVersion::V3;
@@ -123,12 +124,13 @@ impl EntryBuilder {
         let resolved = shard.with_head(|head| resolver.resolve(head, rows, &mut self.columns));
         resolver.ways.count();
         let mut metadata = resolved?;
-        match if resolver.created.is_empty() { Admission::Admit } else { admit(resolver.new) } {
+        let new = NewSeries::of(&resolver.new, (resolver.created.len() - resolver.new.len()) as u64);
+        match if resolver.created.is_empty() { Admission::Admit } else { admit(new, &resolver.new) } {
             Admission::Admit => {}
             Admission::Defer => return Err(PartError::NewSeries),
-            Admission::Reject { growth } => {
+            Admission::Reject(rejection) => {
                 self.columns.clear();
-                resolver = new_resolver(Some(Rejector::new(shard, growth)));
+                resolver = new_resolver(Some(Rejector::new(shard, rejection)));
                 metadata = shard.with_head(|head| resolver.resolve(head, rows, &mut self.columns))?;
             }
         }
@@ -181,8 +183,8 @@ struct Resolver<'a> {
     predicted: u32,
     ways: Ways,
     samples: u64,
-    /// Describes `created`.
-    new: NewSeries,
+    /// Those of `created` that are not continuing.
+    new: Vec<NewRow<'a>>,
     continuing: Option<&'a Continuing>,
     /// The ordinals of the rows to add, if the others are left out.
     only: Option<&'a BTreeSet<u32>>,
@@ -279,7 +281,9 @@ impl<'a> Resolver<'a> {
         }
         rows::labels_of(created.labels)?;
         let at = self.created.len() as u32;
-        self.new = self.new.with(&created, self.continues(row));
+        if !self.continues(row) {
+            self.new.push(NewRow { fp128: row.fp128, labels: row.labels });
+        }
         self.created.push(created);
         self.created_at.insert(created.fp128, at);
         Ok(at)

@@ -30,6 +30,7 @@ pub(crate) mod judge;
 mod memory;
 mod repair;
 mod returns;
+mod sample;
 mod standby;
 mod step_back;
 mod stored;
@@ -56,6 +57,7 @@ pub use inherit::ElectionSources;
 pub use integrity::{ScrubPlace, Scrubbed};
 pub use memory::SeriesMemory;
 pub use repair::{DayRepair, RepairSeries};
+pub use sample::SampledSeries;
 pub use unmatched::{UnmatchedExample, UnmatchedReport};
 
 use crate::config::ShardConfig;

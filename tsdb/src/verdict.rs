@@ -2,7 +2,7 @@
 
 mod excess;
 
-pub use excess::{Excess, SeriesLimit};
+pub use excess::{Excess, MemoryCause, SeriesLimit};
 
 use crate::entry::read_day;
 use crate::error::Corruption;

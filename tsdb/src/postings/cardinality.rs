@@ -36,12 +36,17 @@ impl Index {
         CountedPairs { pairs: self.pairs.clone(), series, all: among.len() }
     }
 
-    /// Returns up to `count` IDs that are spread over the `newest` highest ones.
-    pub(crate) fn sample_newest(&self, newest: u64, count: u64) -> Vec<u32> {
-        let (all, newest) = (self.all.len(), newest.min(self.all.len()));
-        // A prime step does not fall into the rhythm in which a sender repeats its metrics.
-        let ranks = (0..count.min(newest)).map(|n| all - 1 - if newest <= count { n } else { n * 2_654_435_761 % newest });
-        ranks.filter_map(|rank| self.all.select(u32::try_from(rank).ok()?)).collect()
+    /// Cuts the ascending IDs into up to `count` equal runs, and returns one ID of each run with the length of the run.
+    pub(crate) fn sample(&self, count: u64) -> impl Iterator<Item = (u32, u64)> {
+        let all = self.all.len();
+        let runs = count.min(all);
+        (0..runs).filter_map(move |run| {
+            let start = run * all / runs;
+            let length = (run + 1) * all / runs - start;
+            // A fixed offset could fall into the rhythm in which a sender repeats its metrics.
+            let rank = start + xxhash_rust::xxh3::xxh3_64(&run.to_le_bytes()) % length;
+            Some((self.all.select(u32::try_from(rank).ok()?)?, length))
+        })
     }
 
     /// Distinct values of a label; O(1).

@@ -1,14 +1,29 @@
 //! The leader's decision about the series of a part that are not in the head.
 
-use crate::entry::{Budget, Created, RejectedRows};
+use crate::entry::{Budget, RejectedRows};
 use crate::record::Item;
 use crate::rows::{Row, RowError, labels_of};
 use crate::shard::{MapState, Shard};
-use crate::verdict::{Excess, SeriesLimit};
+use crate::verdict::{Excess, MemoryCause, SeriesLimit};
 use model::ShardId;
+use std::collections::HashSet;
 
 /// Estimated memory of a series with one label value of its own and its first samples, without label text.
 const SERIES_BYTES: u64 = 320;
+
+/// Estimates the memory of a series from the size of its labels. This is too high where series share labels.
+pub(crate) fn estimated_bytes(label_bytes: usize) -> u64 {
+    SERIES_BYTES + label_bytes as u64
+}
+
+/// A series of a part that is neither in the head nor [continuing](crate::entry::Continuing).
+#[derive(Clone, Copy, Debug)]
+pub struct NewRow<'a> {
+    /// The identity hash.
+    pub fp128: u128,
+    /// The encoded labels, which are valid. See [`crate::rows::walk_labels`].
+    pub labels: &'a [u8],
+}
 
 /// The series of a part that are not in the head. The shard may have had them before.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,12 +37,11 @@ pub struct NewSeries {
 }
 
 impl NewSeries {
-    pub(super) fn with(self, series: &Created<'_>, is_continuing: bool) -> Self {
-        if is_continuing {
-            Self { continuing: self.continuing + 1, ..self }
-        } else {
-            Self { count: self.count + 1, bytes: self.bytes + SERIES_BYTES + series.labels.len() as u64, ..self }
-        }
+    /// Sums up `rows`, in a part that also has `continuing` series.
+    #[must_use]
+    pub fn of<'r, 'a: 'r>(rows: impl IntoIterator<Item = &'r NewRow<'a>>, continuing: u64) -> Self {
+        let add = |sum: Self, row: &NewRow<'_>| Self { count: sum.count + 1, bytes: sum.bytes + estimated_bytes(row.labels.len()), ..sum };
+        rows.into_iter().fold(Self { continuing, ..Self::default() }, add)
     }
 }
 
@@ -38,11 +52,19 @@ pub enum Admission {
     Admit,
     /// Nothing is added, and the part has to be sent again.
     Defer,
-    /// The part is added without the new series, whose samples are refused permanently. Requires feature level 9.
-    Reject {
-        /// See [`Excess::growth`].
-        growth: String,
-    },
+    /// The part is added without some of its new series, whose samples are refused permanently. Requires feature level 9.
+    Reject(Rejection),
+}
+
+/// Which new series of a part are refused, and why.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rejection {
+    /// What the error blames.
+    pub cause: MemoryCause,
+    /// See [`Excess::growth`].
+    pub growth: String,
+    /// The identity hashes of the new series that are not refused.
+    pub spared: HashSet<u128>,
 }
 
 /// Collects the rows that are removed from a part.
@@ -50,19 +72,22 @@ pub enum Admission {
 pub(super) struct Rejector {
     shard: ShardId,
     map: MapState,
-    growth: String,
+    rejection: Rejection,
     rejected: Option<RejectedRows>,
     hashes: Vec<u64>,
 }
 
 impl Rejector {
-    pub(super) fn new(shard: &Shard, growth: String) -> Self {
-        Self { shard: shard.id(), map: shard.map_state(), growth, rejected: None, hashes: Vec::new() }
+    pub(super) fn new(shard: &Shard, rejection: Rejection) -> Self {
+        Self { shard: shard.id(), map: shard.map_state(), rejection, rejected: None, hashes: Vec::new() }
     }
 
     /// Counts the row as rejected, and returns whether it did. A row without samples stays, because it creates no series. So does one that
     /// belongs to another shard, which may have the series.
     pub(super) fn reject(&mut self, row: &Row<'_>) -> Result<bool, RowError> {
+        if self.rejection.spared.contains(&row.fp128) {
+            return Ok(false);
+        }
         let is_placed_here = |timestamp_ms| self.map.places(self.shard, row.placement, timestamp_ms);
         let mut is_own = row.samples().all(|sample| is_placed_here(sample.timestamp_ms));
         let (mut samples, mut exemplars) = (row.samples().len() as u32, 0);
@@ -79,8 +104,10 @@ impl Rejector {
         let rejected = match &mut self.rejected {
             Some(rejected) => rejected,
             first => {
-                let excess = Excess::new(SeriesLimit::Memory, Budget { limit: 0, share: 0 }, &labels_of(row.labels)?);
-                first.insert(RejectedRows { excess: Excess { growth: std::mem::take(&mut self.growth), ..excess }, exemplars: 0 })
+                let budget = Budget { limit: self.rejection.cause.code().into(), share: 0 };
+                let excess = Excess::new(SeriesLimit::Memory, budget, &labels_of(row.labels)?);
+                let growth = std::mem::take(&mut self.rejection.growth);
+                first.insert(RejectedRows { excess: Excess { growth, ..excess }, exemplars: 0 })
             }
         };
         rejected.exemplars += exemplars;

@@ -49,6 +49,44 @@ impl SeriesLimit {
     }
 }
 
+/// Why a workspace has no memory for a new series.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum MemoryCause {
+    /// The workspace has used its fair share.
+    #[default]
+    FairShare = 0,
+    /// The series belongs to the metric or job that grew most.
+    Growth = 1,
+    /// A node holds more series than fit into its memory, and the workspace is among its largest.
+    Overrun = 2,
+    /// A much larger workspace has taken the memory.
+    LargerWorkspace = 3,
+}
+
+impl MemoryCause {
+    /// The number that stands for it in logs and between nodes.
+    #[must_use]
+    pub fn code(self) -> u32 {
+        self as u32
+    }
+
+    /// The inverse of [`Self::code`]. An unknown number is [`Self::FairShare`].
+    #[must_use]
+    pub fn from_code(code: u64) -> Self {
+        let known = [Self::Growth, Self::Overrun, Self::LargerWorkspace];
+        known.into_iter().find(|cause| u64::from(cause.code()) == code).unwrap_or_default()
+    }
+
+    fn message(self) -> &'static str {
+        match self {
+            Self::FairShare => "the workspace has used its fair share of the memory for series",
+            Self::Growth => "only what grew most is refused, to keep the rest of the workspace's fair share of the memory for series",
+            Self::Overrun => "the workspace is among the largest, and beyond its fair share, on a node with more series than memory",
+            Self::LargerWorkspace => "a larger workspace has taken most of the memory, and left this one only a small fair share",
+        }
+    }
+}
+
 /// Samples refused because they would have begun series beyond a limit, and the first of these series.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Excess {
@@ -58,13 +96,13 @@ pub struct Excess {
     pub ordinals: Vec<u32>,
     /// Which limit the first of them would exceed.
     pub kind: SeriesLimit,
-    /// That limit, of the whole workspace.
+    /// That limit, of the whole workspace. For [`SeriesLimit::Memory`], the [code](MemoryCause::code) of the cause.
     pub limit: u64,
     /// What of it is this shard's.
     pub share: u64,
     /// The first series, printed as Prometheus prints it.
     pub labels: String,
-    /// For [`SeriesLimit::Memory`], a sentence about the metric and label that grew. Otherwise empty.
+    /// For [`SeriesLimit::Memory`], a sentence about the metric or job that grew. Otherwise empty.
     pub growth: String,
 }
 
@@ -107,8 +145,9 @@ impl Excess {
             SeriesLimit::Metric => "per-metric",
             SeriesLimit::LabelSet => "per-labelset",
             SeriesLimit::Memory => {
+                let cause = MemoryCause::from_code(*limit).message();
                 return format!(
-                    "series memory limit exceeded: the workspace has used its fair share of the memory for series (--storage.memory). \
+                    "series memory limit exceeded: {cause} (--storage.memory). \
                      Existing series are still accepted. {growth}Rejected new series {labels}"
                 );
             }

@@ -37,6 +37,7 @@ const BACKOFF: Backoff = Backoff::doubling(Duration::from_millis(20), Duration::
 enum Kind {
     Write,
     Scrape,
+    RuleOutput,
     Import,
     /// An import from a backup.
     Restore,
@@ -69,6 +70,12 @@ struct Open {
 pub async fn write(node: &IngestHandle, workspace: &str, parts: &[ShardWrite], deadline: Instant) -> Vec<PartOutcome> {
     let request_id: u128 = rand::rng().random();
     send(node, workspace, request_id, Kind::Write, parts, deadline).await
+}
+
+/// As [`write()`], for the results of rules.
+pub(crate) async fn write_rule_output(node: &IngestHandle, workspace: &str, parts: &[ShardWrite], deadline: Instant) -> Vec<PartOutcome> {
+    let request_id: u128 = rand::rng().random();
+    send(node, workspace, request_id, Kind::RuleOutput, parts, deadline).await
 }
 
 /// As [`write()`], for the parts of a scrape. A sample for a slot that another node has written counts as stored.
@@ -215,7 +222,8 @@ async fn round(node: &IngestHandle, workspace: &str, open: Vec<Open>, attempt: u
     let local = join_all(local.into_iter().map(|part| async move {
         let Open { batch_id, generation, ref rows, ref twin, .. } = part;
         let (is_restore, is_scrape) = (part.kind == Kind::Restore, part.kind == Kind::Scrape);
-        let of_shard = QueuedWrite { batch_id, generation, rows: rows.clone(), twin: twin.clone(), is_restore, is_scrape };
+        let is_rule_output = part.kind == Kind::RuleOutput;
+        let of_shard = QueuedWrite { batch_id, generation, rows: rows.clone(), twin: twin.clone(), is_restore, is_scrape, is_rule_output };
         let receipt = write_local(node, part.shard, of_shard, part.kind.is_import(), part.pause, left).await;
         record_stages(StageSite { node: node.cluster().store_id(), shard: part.shard }, receipt.queue_time, receipt.commit_time);
         (part, receipt.outcome)

@@ -281,7 +281,10 @@ impl<'a> WriteContext<'a> {
             return route::write_scrape(node, id, parts, deadline).await;
         }
         if !parts.iter().any(|part| part.follows) {
-            return route::write(node, id, parts, deadline).await;
+            return match self.source {
+                Source::Rules(_) => route::write_rule_output(node, id, parts, deadline).await,
+                _ => route::write(node, id, parts, deadline).await,
+            };
         }
         let mut turns = order::Turns::new(parts);
         while let Some(next) = turns.next_parts() {

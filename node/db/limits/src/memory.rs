@@ -1,12 +1,9 @@
-//! Shares each node's memory for series among the workspaces, by dynamic thresholds.
-//!
-//! A workspace may add series while it uses less than ten times the memory that is still free. A lone workspace can therefore take most of
-//! the pool, several large ones stop at the same size, and some memory always remains for the smaller ones. The rule needs no list of
-//! workspaces and no history.
+//! Shares each node's memory for series among the workspaces, by the rules of `pool`.
 //!
 //! Each node measures its own replicas. The measurements of followers reach the leader of their shard through the exchange in
 //! [`crate::series`], and the leader admits new series by the least room.
 
+mod pool;
 mod reports;
 #[cfg(test)]
 mod tests;
@@ -17,12 +14,13 @@ use crate::LimitsHandle;
 use futures::future::BoxFuture;
 use meta::LEVEL_WRITE_RULES_V3;
 use meta::state::MetaState;
+use pool::{Marks, Pool, Usage, total};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::metrics::set_series_memory_ratio;
 use storage::shard::LocalShard;
-use storage::shard::allowance::Measurement;
+use storage::shard::allowance::{Measurement, Room};
 use storage::shard::desk::MOVING_MS;
 use tokio::time::Instant;
 use tsdb::shard::SeriesMemory;
@@ -30,67 +28,44 @@ use tsdb::shard::SeriesMemory;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// How long after a start the replicas of a workspace wait for each other's replay before they are measured.
 const REPLAY_WAIT: Duration = Duration::from_secs(30);
-/// A workspace may use this many times the free memory.
-const THRESHOLD_FACTOR: u64 = 10;
-/// Room of less than one in this many of the bytes in use counts as none, so that a workspace reaches its limit in a few steps.
-const ROOM_MIN_FRACTION: u64 = 32;
-/// A workspace has a reserve until it uses one in this many of the bytes of the largest one.
-const RESERVE_FRACTION: u64 = 8;
 /// Lower ratios are not published, so that a thousand small workspaces add no series to `system`.
 const PUBLISHED_RATIO_MIN: f64 = 0.25;
-
-/// The memory for series on one node.
-#[derive(Clone, Copy, Debug)]
-struct Pool {
-    bytes: u64,
-    used: SeriesMemory,
-    /// The bytes of the largest workspace.
-    largest_bytes: u64,
-}
-
-impl Pool {
-    fn new(bytes: u64, workspaces: &[SeriesMemory]) -> Self {
-        let largest_bytes = workspaces.iter().map(SeriesMemory::bytes).max().unwrap_or(0);
-        Self { bytes, used: total(workspaces.iter().copied()), largest_bytes }
-    }
-
-    /// Returns the room of a workspace that uses `used_bytes`.
-    fn measure(&self, used_bytes: u64) -> Measurement {
-        let room_in = |free: u64| free.saturating_mul(THRESHOLD_FACTOR).saturating_sub(used_bytes) / (THRESHOLD_FACTOR + 1);
-        let free = self.bytes.saturating_sub(self.used.bytes());
-        // The samples of existing series are never refused, and can fill the pool. That must not stop a small workspace.
-        let free_of_labels = self.bytes.saturating_sub(self.used.label_bytes);
-        let reserve = room_in(free_of_labels).min((self.largest_bytes / RESERVE_FRACTION).saturating_sub(used_bytes));
-        let room_bytes = Some(room_in(free).max(reserve)).filter(|room| *room >= used_bytes / ROOM_MIN_FRACTION).unwrap_or(0);
-        Measurement { used_bytes, room_bytes, is_reserved: reserve > 0 && free < self.bytes / RESERVE_FRACTION }
-    }
-}
-
-fn total(parts: impl Iterator<Item = SeriesMemory>) -> SeriesMemory {
-    parts.fold(SeriesMemory::default(), |sum, part| SeriesMemory {
-        label_bytes: sum.label_bytes + part.label_bytes,
-        sample_bytes: sum.sample_bytes + part.sample_bytes,
-    })
-}
 
 /// Measures the replicas of this node twice a second, until dropped.
 pub fn run(node: Arc<LimitsHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let mut rounds = base::ticks::interval(INTERVAL);
         let mut published = BTreeSet::<String>::new();
-        let (started, mut before_moves) = (Instant::now(), BTreeMap::new());
+        let started = Instant::now();
+        let mut before_moves = BTreeMap::new();
+        let mut marks = Marks::default();
         loop {
             rounds.tick().await;
             let meta = node.cluster().meta().get();
             if meta.level < LEVEL_WRITE_RULES_V3 {
                 continue;
             }
-            let ratios = measure(&node, &meta, &mut before_moves, started.elapsed() < REPLAY_WAIT);
+            let ratios = measure(&node, &meta, &mut before_moves, &mut marks, started.elapsed() < REPLAY_WAIT);
             published.iter().filter(|id| !ratios.contains_key(*id)).for_each(|id| set_series_memory_ratio(id, 0.0));
             ratios.iter().for_each(|(id, ratio)| set_series_memory_ratio(id, *ratio));
             published = ratios.into_keys().collect();
+            watch_growth(&node).await;
         }
     })
+}
+
+/// Lets the replicas that are short of memory follow the growth of their series. Followers do so too, because they may come to lead.
+async fn watch_growth(node: &LimitsHandle) {
+    let now_ms = node.cluster().time().latest();
+    let mut due = node.storage().shards().all();
+    due.retain(|local| local.is_recovered() && local.allowance.needs_census(&local.shard, now_ms));
+    if due.is_empty() {
+        return;
+    }
+    let census = move || due.iter().for_each(|local| local.allowance.take_census(&local.shard, now_ms));
+    if let Err(error) = base::task::blocking(census).await {
+        tracing::error!(%error, "cannot examine the growth of series");
+    }
 }
 
 /// Returns the memory of a workspace before its series began to move, while they move or are about to. `kept` is the previous result,
@@ -107,6 +82,7 @@ fn measure(
     node: &LimitsHandle,
     meta: &MetaState,
     before_moves: &mut BTreeMap<String, SeriesMemory>,
+    marks: &mut Marks,
     is_starting: bool,
 ) -> BTreeMap<String, f64> {
     let replicas = node.storage().shards().all();
@@ -133,20 +109,32 @@ fn measure(
         if before.bytes() < used.bytes() { (before, used) } else { (used, before) }
     });
     let (least, most): (Vec<_>, Vec<_>) = bounds.unzip();
-    let common = Pool::new(node.cluster().shares().heads, &least);
+    marks.retain(|id| by_workspace.contains_key(id));
+    let mut usages = Vec::with_capacity(least.len());
+    for ((id, replicas), memory) in by_workspace.iter().zip(&least) {
+        let is_settled = !replicas.iter().any(|(local, _)| replaying.contains(&local.id));
+        usages.push(marks.usage(id, *memory, is_settled.then_some(replicas.len())));
+    }
+    let common = Pool::new(node.cluster().shares().heads, &usages);
     let mut ratios = BTreeMap::new();
     for (at, (id, replicas)) in by_workspace.into_iter().enumerate() {
-        let with_own_most = || [&least[..at], &most[at..=at], &least[at + 1..]].concat();
+        let usage = Usage { memory: most[at], ..usages[at] };
+        let with_own_most = || [&usages[..at], &[usage][..], &usages[at + 1..]].concat();
         let pool = if least[at] == most[at] { common } else { Pool::new(common.bytes, &with_own_most()) };
-        let Measurement { used_bytes, room_bytes, is_reserved } = pool.measure(most[at].bytes());
+        let Measurement { room, is_reserved, .. } = pool.measure(usage);
+        if pool.has_regular_room(usage) {
+            marks.set(id, least[at]);
+        }
         let is_replaying = is_starting && replicas.iter().any(|(local, _)| replaying.contains(&local.id));
         // New series spread evenly over the shards of the current generation.
         let current = meta.workspaces.get(id).map_or(&[][..], |workspace| workspace.current_shards());
         let shards = replicas.iter().filter(|(local, _)| current.contains(&local.id.0)).count().max(1) as u64;
-        for (local, memory) in replicas.into_iter().filter(|(local, _)| !is_replaying && !replaying.contains(&local.id)) {
-            local.allowance.set_local(Measurement { used_bytes: memory.bytes(), room_bytes: room_bytes / shards, is_reserved });
+        let of_shard = Room { bytes: room.bytes / shards, overdraft_bytes: room.overdraft_bytes / shards, ..room };
+        for (local, used) in replicas.into_iter().filter(|(local, _)| !is_replaying && !replaying.contains(&local.id)) {
+            local.allowance.set_local(Measurement { used, room: of_shard, is_reserved });
         }
-        let ratio = if room_bytes == 0 { 1.0 } else { used_bytes as f64 / (used_bytes + room_bytes) as f64 };
+        let used_bytes = usage.memory.bytes();
+        let ratio = if room.bytes == 0 { 1.0 } else { used_bytes as f64 / (used_bytes + room.bytes) as f64 };
         if ratio >= PUBLISHED_RATIO_MIN {
             ratios.insert(id.to_owned(), ratio);
         }

@@ -5,6 +5,7 @@ pub mod compactor;
 pub mod damage;
 pub mod desk;
 pub mod election;
+pub mod growth;
 pub mod import;
 pub mod keeper;
 pub mod machine;

@@ -3,7 +3,7 @@
 use super::import::float_imports;
 use super::*;
 use crate::entry::{Budget, Budgets, Continuing, Twin};
-use crate::resolve::Admission;
+use crate::resolve::{Admission, Rejection};
 use crate::verdict::SeriesLimit;
 use std::ops::Range;
 
@@ -36,7 +36,8 @@ fn import(replica: &mut Replica, now_ms: i64, quota: Option<u64>, rows: &[(Label
 fn write_rejecting(replica: &mut Replica, origin: Origin<'_>, batch_id: u128, rows: &[(Labels, i64, f64)]) -> PartVerdict {
     let (mut builder, rows) = (EntryBuilder::new(T0, 1), encode_rows(rows));
     let input = PartInput { batch_id, generation: 1, origin, rows: &rows };
-    builder.add_part_with(&replica.shard, input, &Continuing::default(), |_| Admission::Reject { growth: "Why. ".to_owned() }).unwrap();
+    let rejection = Rejection { growth: "Why. ".to_owned(), ..Rejection::default() };
+    builder.add_part_with(&replica.shard, input, &Continuing::default(), |_, _| Admission::Reject(rejection)).unwrap();
     ApplyResponse::decode(&replica.apply(builder.finish())).unwrap().parts.remove(0)
 }
 
@@ -45,7 +46,7 @@ fn write_continuing(replica: &mut Replica, continuing: u32, moving_series: u64, 
     let (mut builder, rows) = (EntryBuilder::new(T0, 1), encode_rows(rows));
     let input = PartInput { batch_id: replica.log.len() as u128, generation: 1, origin: Origin::RemoteWrite, rows: &rows };
     let continuing = Continuing { ordinals: (0..continuing).collect(), moving_series };
-    builder.add_part_with(&replica.shard, input, &continuing, |_| Admission::Admit).unwrap();
+    builder.add_part_with(&replica.shard, input, &continuing, |_, _| Admission::Admit).unwrap();
     ApplyResponse::decode(&replica.apply(builder.finish())).unwrap().parts.remove(0)
 }
 
@@ -154,7 +155,6 @@ fn early_eviction_frees_the_memory_of_what_grew_and_loses_no_sample() {
     replica.write(T0, 1, &rows(0..60, T0));
     replica.write(T0, 2, &explosion);
     replica.write(T0, 3, &rows(60..90, T0));
-    assert_eq!(replica.shard.fastest_growing(), Some(("requests".to_owned(), "id".to_owned())));
     let (before, contents) = (replica.shard.series_memory().bytes(), replica.contents(&[]));
     assert_eq!(replica.shard.wants_checkpoint(false), None);
     replica.apply(entry::evict_before(T0, T0 - MINUTE));

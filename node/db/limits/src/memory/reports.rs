@@ -7,8 +7,10 @@ use model::{ShardId, Timestamp};
 use proto::node::{BudgetsRequest, LeavingSeries, ShardRoom};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use storage::shard::allowance::Room;
 use storage::shard::desk::MOVING_MS;
 use tokio::time::Instant;
+use tsdb::verdict::MemoryCause;
 
 /// How long the report of a node counts if no other one follows.
 const VALID_FOR: Duration = Duration::from_secs(10);
@@ -25,12 +27,21 @@ impl Reports {
     /// Returns the least room of each shard.
     pub(crate) fn least(&mut self) -> Vec<ShardRoom> {
         self.0.retain(|_, (received, _)| received.elapsed() < VALID_FOR);
-        let mut least = BTreeMap::<u64, u64>::new();
-        for room in self.0.values().flat_map(|(_, rooms)| rooms) {
-            least.entry(room.shard).and_modify(|bytes| *bytes = room.bytes.min(*bytes)).or_insert(room.bytes);
+        let mut least = BTreeMap::<u64, Room>::new();
+        for reported in self.0.values().flat_map(|(_, rooms)| rooms) {
+            let room = from_wire(reported);
+            least.entry(reported.shard).and_modify(|least| *least = least.least(room)).or_insert(room);
         }
-        least.into_iter().map(|(shard, bytes)| ShardRoom { shard, bytes }).collect()
+        least.into_iter().map(|(shard, room)| to_wire(shard, room)).collect()
     }
+}
+
+fn to_wire(shard: u64, room: Room) -> ShardRoom {
+    ShardRoom { shard, bytes: room.bytes, overdraft_bytes: room.overdraft_bytes, cause: room.cause.code() }
+}
+
+fn from_wire(room: &ShardRoom) -> Room {
+    Room { bytes: room.bytes, overdraft_bytes: room.overdraft_bytes, cause: MemoryCause::from_code(room.cause.into()) }
 }
 
 /// Whether series are about to move to the shards of a new generation, or are doing so.
@@ -58,7 +69,7 @@ pub(crate) fn moving(meta: &MetaState, told: &BTreeMap<u64, Told>, now_ms: Times
 pub(crate) fn accept(node: &LimitsHandle, request: &BudgetsRequest) {
     for room in &request.rooms {
         if let Some(local) = node.storage().shards().get(ShardId(room.shard)) {
-            local.allowance.set_followers(room.bytes);
+            local.allowance.set_followers(from_wire(room));
         }
     }
     for local in node.storage().shards().all() {
@@ -69,5 +80,5 @@ pub(crate) fn accept(node: &LimitsHandle, request: &BudgetsRequest) {
 /// Returns the room of the local replicas that do not lead. A leader knows its own.
 pub(crate) fn follower_rooms(node: &LimitsHandle) -> Vec<ShardRoom> {
     let followers = node.storage().shards().all().into_iter().filter(|local| !local.group.is_leader());
-    followers.filter_map(|local| Some(ShardRoom { shard: local.id.0, bytes: local.allowance.local_room_bytes()? })).collect()
+    followers.filter_map(|local| Some(to_wire(local.id.0, local.allowance.local_room()?))).collect()
 }

@@ -2,18 +2,33 @@
 //!
 //! `limits::memory` measures the room on this node and on the followers. New series are rejected permanently only on the grounds of such a
 //! measurement. Between two measurements there are only estimates, which can defer a part but never reject it.
+//!
+//! As the room shrinks, new series are refused in the order of [`Rank`], by the findings of [`super::growth`].
 
-use base::memory::HeadRoom;
+mod grants;
+#[cfg(test)]
+mod tests;
+
+use super::growth::{Culprit, Findings, GrowthWatch, SeriesName};
+use grants::{Access, Decision, Grants};
+use model::Timestamp;
 use parking_lot::Mutex;
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use tsdb::resolve::{Admission, NewSeries};
-use tsdb::shard::Shard;
+use tsdb::resolve::{Admission, NewRow, NewSeries, Rejection};
+use tsdb::shard::{SeriesMemory, Shard};
+use tsdb::verdict::MemoryCause;
 
-/// How long a measurement applies if no other one follows, as when the meta group has no leader.
-const VALID_FOR: Duration = Duration::from_secs(30);
-/// How long the description of what grew is reused.
-const GROWTH_VALID_FOR: Duration = Duration::from_secs(5);
+/// The overdraft of a workspace is one in this many of the bytes of its labels.
+pub const OVERDRAFT_FRACTION: u64 = 16;
+/// One in this many of the bytes of the overdraft is only for vital series.
+const VITAL_FRACTION: u64 = 4;
+/// How long a refusal is reported. It spans the longest useful scrape interval.
+const REPORTED_FOR: Duration = Duration::from_secs(150);
+/// Refusals that a shard reports.
+const REPORTED_MAX: usize = 8;
 /// Imports wait unless the room is at least one in this many of the bytes in use. The rest is for live writes.
 const IMPORT_MARGIN: u64 = 16;
 /// A head of this size takes no new series before its first measurement, as after a restart.
@@ -21,208 +36,249 @@ const UNMEASURED_BYTES_MAX: u64 = 256 << 10;
 /// The estimated memory of a series is less than this many times the size of its row.
 const BYTES_PER_ROW_BYTE: u64 = 8;
 
+/// The memory that a replica has for new series.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Room {
+    /// Bytes that any new series may take.
+    pub bytes: u64,
+    /// Bytes that the series of metrics and jobs that have not grown may take instead.
+    pub overdraft_bytes: u64,
+    /// Why there is no more.
+    pub cause: MemoryCause,
+}
+
+impl Room {
+    /// Returns the room that both replicas have.
+    #[must_use]
+    pub fn least(self, other: Self) -> Self {
+        let overdraft_bytes = self.bytes.max(self.overdraft_bytes).min(other.bytes.max(other.overdraft_bytes));
+        Self { overdraft_bytes, ..std::cmp::min_by_key(self, other, |room| (room.bytes, room.overdraft_bytes)) }
+    }
+}
+
 /// A node's measurement for one of its replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Measurement {
-    /// Bytes that the replica's series take.
-    pub used_bytes: u64,
-    /// Bytes that new series may take.
-    pub room_bytes: u64,
+    /// What the replica's series take.
+    pub used: SeriesMemory,
+    /// What new series may take.
+    pub room: Room,
     /// Whether the room is reserved for the workspace, and so is available although the pool is full.
     pub is_reserved: bool,
 }
 
-/// Room that was measured, and what has been admitted into it.
+/// New series that the leader has refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SeriesRefusal {
+    /// Why it did.
+    pub cause: MemoryCause,
+    /// The series, if the cause is their growth.
+    pub culprit: Option<Culprit>,
+}
+
+/// The series of a part that are not in the head.
 #[derive(Clone, Copy, Debug)]
-struct Grant {
-    room_bytes: u64,
-    received: Instant,
-    admitted_bytes: u64,
-    /// Admitted under the previous grant, and perhaps not included in this measurement.
-    earlier_bytes: u64,
+pub(super) struct NewPart<'a> {
+    pub(super) new: NewSeries,
+    pub(super) rows: &'a [NewRow<'a>],
+    pub(super) is_rule_output: bool,
 }
 
-impl Grant {
-    fn after(previous: Option<Self>, room_bytes: u64) -> Self {
-        Self { room_bytes, received: Instant::now(), admitted_bytes: 0, earlier_bytes: previous.map_or(0, |grant| grant.admitted_bytes) }
-    }
-
-    /// Only half of the room is used before the next measurement, because other workspaces count on the same free memory.
-    fn is_exhausted_by(&self, bytes: u64) -> bool {
-        let unmeasured = self.admitted_bytes + self.earlier_bytes;
-        unmeasured > 0 && unmeasured + bytes > self.room_bytes / 2
+impl NewPart<'_> {
+    /// Sums up the part without the rows that `is_kept` rejects.
+    pub(super) fn only(&self, is_kept: impl Fn(&NewRow<'_>) -> bool) -> NewSeries {
+        NewSeries::of(self.rows.iter().filter(|row| is_kept(row)), self.new.continuing)
     }
 }
 
+/// The order in which new series are refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// Refused when only the reserve is left.
+    Exploding,
+    /// Refused at the fair share.
+    Growing,
+    /// May use most of the overdraft. If nothing stands out, all series but the vital ones count as growing.
+    Innocent,
+    /// May use all of the overdraft.
+    Vital,
+}
+
+impl Rank {
+    fn of(series: SeriesName<'_>, findings: &Findings) -> Self {
+        let is_among = |culprits: &[Culprit]| culprits.iter().any(|culprit| culprit.covers(series));
+        if is_among(&findings.exploding) {
+            Self::Exploding
+        } else if is_among(&findings.growing) {
+            Self::Growing
+        } else if series.is_vital {
+            Self::Vital
+        } else if findings.culprits().next().is_some() {
+            Self::Innocent
+        } else {
+            Self::Growing
+        }
+    }
+}
+
+/// The room of one shard, as its replica on this node knows it. At most one of its locks is held at a time.
 #[derive(Debug, Default)]
-struct State {
-    measured: Measurement,
-    local: Option<Grant>,
-    followers: Option<Grant>,
-    growth: Option<(Instant, String)>,
+pub struct Allowance {
+    grants: Mutex<Grants>,
+    /// `None` while memory is not tight.
+    watch: Mutex<Option<GrowthWatch>>,
+    /// Oldest first.
+    refusals: Mutex<Vec<(Instant, SeriesRefusal)>>,
 }
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Decision {
-    Admit,
-    Defer,
-    Reject,
-}
-
-impl State {
-    fn grants(&mut self) -> impl Iterator<Item = &mut Grant> {
-        self.local.iter_mut().chain(&mut self.followers).filter(|grant| grant.received.elapsed() < VALID_FOR)
-    }
-
-    fn room_bytes(&mut self) -> u64 {
-        self.grants().map(|grant| grant.room_bytes).min().unwrap_or(u64::MAX)
-    }
-
-    fn decide(&mut self, new: NewSeries, has_pool_room: bool) -> Decision {
-        let has_pool_room = has_pool_room || self.measured.is_reserved;
-        // Continuing series are never rejected (`invariants.md` C9), so they only wait for the pool.
-        if new.continuing > 0 && !has_pool_room {
-            return Decision::Defer;
-        }
-        if new.count == 0 {
-            return Decision::Admit;
-        }
-        if new.bytes > self.room_bytes() {
-            return Decision::Reject;
-        }
-        if !has_pool_room || self.grants().any(|grant| grant.is_exhausted_by(new.bytes)) {
-            return Decision::Defer;
-        }
-        self.grants().for_each(|grant| grant.admitted_bytes += new.bytes);
-        Decision::Admit
-    }
-}
-
-/// The room of one shard, as its replica on this node knows it.
-#[derive(Debug, Default)]
-pub struct Allowance(Mutex<State>);
 
 impl Allowance {
     /// Records this node's measurement.
     pub fn set_local(&self, measured: Measurement) {
-        let mut state = self.0.lock();
-        (state.measured, state.local) = (measured, Some(Grant::after(state.local, measured.room_bytes)));
+        self.grants.lock().set_local(measured);
+        if !self.is_tight() {
+            *self.watch.lock() = None;
+            self.refusals.lock().clear();
+        }
     }
 
     /// The room that this node measured last.
     #[must_use]
-    pub fn local_room_bytes(&self) -> Option<u64> {
-        self.0.lock().local.map(|grant| grant.room_bytes)
+    pub fn local_room(&self) -> Option<Room> {
+        self.grants.lock().local_room()
     }
 
     /// Records the least room that a follower has.
-    pub fn set_followers(&self, room_bytes: u64) {
-        let mut state = self.0.lock();
-        state.followers = Some(Grant::after(state.followers, room_bytes));
+    pub fn set_followers(&self, room: Room) {
+        self.grants.lock().set_followers(room);
     }
 
     /// Whether the room may not suffice for the new series in a part of `part_bytes`, now or by the time that it is proposed.
     #[must_use]
     pub fn may_reject(&self, part_bytes: usize) -> bool {
-        let mut state = self.0.lock();
-        state.local.is_none() || state.room_bytes() < state.measured.used_bytes + BYTES_PER_ROW_BYTE * part_bytes as u64
+        let mut grants = self.grants.lock();
+        grants.local_room().is_none() || grants.is_tight(BYTES_PER_ROW_BYTE * part_bytes as u64)
+    }
+
+    /// Whether memory is tight, and what is known about the growth of the series is outdated.
+    #[must_use]
+    pub fn needs_census(&self, shard: &Shard, now_ms: Timestamp) -> bool {
+        self.is_tight() && self.watch.lock().as_ref().is_none_or(|watch| watch.is_outdated(shard, now_ms))
+    }
+
+    /// Examines the growth of the series, unless that was done recently. Takes a few milliseconds.
+    pub fn take_census(&self, shard: &Shard, now_ms: Timestamp) {
+        let is_refusing = self.is_refusing_early() || !self.has_room_for_imports();
+        let mut watch = self.watch.lock();
+        let watch = watch.get_or_insert_with(|| GrowthWatch::new(shard.evicted_before_ms()));
+        if watch.is_outdated(shard, now_ms) {
+            watch.update(shard, now_ms, is_refusing);
+        }
+    }
+
+    /// What this replica has recently refused as the leader, unless memory has been freed since.
+    #[must_use]
+    pub fn refusals(&self) -> Vec<SeriesRefusal> {
+        self.refusals.lock().iter().filter(|(at, _)| at.elapsed() < REPORTED_FOR).map(|(_, refusal)| refusal.clone()).collect()
+    }
+
+    fn findings(&self) -> Arc<Findings> {
+        self.watch.lock().as_ref().map(GrowthWatch::findings).unwrap_or_default()
+    }
+
+    /// Whether the exploding series have reached the reserve. They stop up to one part before it.
+    fn is_refusing_early(&self) -> bool {
+        let findings = self.findings();
+        let mut grants = self.grants.lock();
+        let room_bytes = grants.room().bytes;
+        let used_bytes = grants.measured.used.bytes();
+        let reserve_bytes = findings.reserve_bytes(used_bytes, room_bytes);
+        reserve_bytes > 0 && room_bytes < reserve_bytes + used_bytes / IMPORT_MARGIN
     }
 
     /// Decides about the new series of a part, and counts those that it admits.
-    pub(super) fn admit(&self, shard: &Shard, new: NewSeries, pool: &HeadRoom) -> Admission {
-        if self.local_room_bytes().is_none() && shard.head_bytes() >= UNMEASURED_BYTES_MAX {
+    pub(super) fn admit(&self, shard: &Shard, part: NewPart<'_>, now_ms: Timestamp, has_pool_room: bool) -> Admission {
+        if self.local_room().is_none() && shard.head_bytes() >= UNMEASURED_BYTES_MAX {
             return Admission::Defer;
         }
-        let decision = self.0.lock().decide(new, pool.is_left());
-        match decision {
-            Decision::Admit => Admission::Admit,
-            Decision::Defer => Admission::Defer,
-            Decision::Reject => Admission::Reject { growth: self.growth(shard) },
+        let mut grants = self.grants.lock();
+        if part.rows.is_empty() || !grants.is_tight(part.new.bytes) {
+            let is_admitted = grants.decide(part.new, Access::REGULAR, has_pool_room) == Decision::Admit;
+            return if is_admitted { Admission::Admit } else { Admission::Defer };
         }
+        drop(grants);
+        self.take_census(shard, now_ms);
+        let findings = self.findings();
+        let ranks: Vec<Rank> = part.rows.iter().map(|row| Rank::of(SeriesName::of(row, part.is_rule_output), &findings)).collect();
+        // Drops the lowest rank until the rest fits.
+        let mut spared = HashSet::new();
+        for (step, lowest) in BTreeSet::from_iter(&ranks).into_iter().enumerate() {
+            let kept = part.rows.iter().zip(&ranks).filter(|(_, rank)| *rank >= lowest).map(|(row, _)| row);
+            match self.decide(NewSeries::of(kept.clone(), part.new.continuing), *lowest, &findings, has_pool_room) {
+                Decision::Reject => continue,
+                Decision::Defer => return Admission::Defer,
+                Decision::Admit if step == 0 => return Admission::Admit,
+                Decision::Admit => spared.extend(kept.map(|row| row.fp128)),
+            }
+            break;
+        }
+        Admission::Reject(self.reject(part, spared, &findings))
+    }
+
+    fn decide(&self, new: NewSeries, rank: Rank, findings: &Findings, has_pool_room: bool) -> Decision {
+        let mut grants = self.grants.lock();
+        let used = grants.measured.used;
+        let room_bytes = grants.room().bytes;
+        let access = match rank {
+            Rank::Exploding => Access::Regular { kept_bytes: findings.reserve_bytes(used.bytes(), room_bytes) },
+            Rank::Innocent if new.bytes > room_bytes => {
+                Access::Overdraft { kept_bytes: used.label_bytes / OVERDRAFT_FRACTION / VITAL_FRACTION }
+            }
+            Rank::Vital if new.bytes > room_bytes => Access::Overdraft { kept_bytes: 0 },
+            Rank::Growing | Rank::Innocent | Rank::Vital => Access::REGULAR,
+        };
+        grants.decide(new, access, has_pool_room)
+    }
+
+    /// Explains the refusal of all rows of `part` but the `spared` ones, and remembers it for the status.
+    fn reject(&self, part: NewPart<'_>, spared: HashSet<u128>, findings: &Findings) -> Rejection {
+        let lack = self.grants.lock().room().cause;
+        let culprit_of = |row: &NewRow<'_>| {
+            let series = SeriesName::of(row, part.is_rule_output);
+            findings.culprits().find(|culprit| lack != MemoryCause::Overrun && culprit.covers(series))
+        };
+        let blamed: BTreeSet<Option<&Culprit>> = part.rows.iter().filter(|row| !spared.contains(&row.fp128)).map(culprit_of).collect();
+        let mut refusals = self.refusals.lock();
+        for culprit in &blamed {
+            let refusal = SeriesRefusal { cause: culprit.map_or(lack, |_| MemoryCause::Growth), culprit: culprit.cloned() };
+            refusals.retain(|(_, known)| *known != refusal);
+            refusals.push((Instant::now(), refusal));
+        }
+        let outdated = refusals.len().saturating_sub(REPORTED_MAX);
+        refusals.drain(..outdated);
+        let cause = if blamed.contains(&None) { lack } else { MemoryCause::Growth };
+        // If the workspace as a whole is full, the error still names what has filled it.
+        let named = findings.culprits().find(|culprit| cause == MemoryCause::FairShare || blamed.contains(&Some(*culprit)));
+        Rejection { cause, growth: named.map(Culprit::describe).unwrap_or_default(), spared }
     }
 
     /// Gives back the room of admitted series that a series limit has refused.
     pub(super) fn refund(&self, bytes: u64) {
-        for grant in self.0.lock().grants() {
-            grant.earlier_bytes = grant.earlier_bytes.saturating_sub(bytes.saturating_sub(grant.admitted_bytes));
-            grant.admitted_bytes = grant.admitted_bytes.saturating_sub(bytes);
-        }
+        self.grants.lock().refund(bytes);
     }
 
-    /// Whether the shard uses more than half of what it may.
+    /// Whether the shard uses at least half of what it may.
     pub(super) fn is_tight(&self) -> bool {
-        let mut state = self.0.lock();
-        state.room_bytes() < state.measured.used_bytes
+        self.grants.lock().is_tight(0)
     }
 
     /// Whether an import may add series.
     pub(super) fn has_room_for_imports(&self) -> bool {
-        let mut state = self.0.lock();
-        state.room_bytes() > state.measured.used_bytes / IMPORT_MARGIN
+        let mut grants = self.grants.lock();
+        grants.room().bytes > grants.measured.used.bytes() / IMPORT_MARGIN
     }
 
-    fn growth(&self, shard: &Shard) -> String {
-        if let Some((_, text)) = self.0.lock().growth.as_ref().filter(|(at, _)| at.elapsed() < GROWTH_VALID_FOR) {
-            return text.clone();
-        }
-        let describe = |(metric, label)| format!("The metric that grew most is {metric:?}, by its label {label:?}. ");
-        let text = shard.fastest_growing().map(describe).unwrap_or_default();
-        self.0.lock().growth = Some((Instant::now(), text.clone()));
-        text
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Decision::{Admit, Defer, Reject};
-    use super::*;
-
-    fn decide(allowance: &Allowance, bytes: u64) -> Decision {
-        allowance.0.lock().decide(NewSeries { count: 1, bytes, continuing: 0 }, true)
-    }
-
-    fn room(room_bytes: u64) -> Measurement {
-        Measurement { room_bytes, ..Measurement::default() }
-    }
-
-    #[test]
-    fn c7_estimates_defer_and_only_a_measurement_rejects() {
-        let allowance = Allowance::default();
-        assert_eq!(decide(&allowance, 1 << 40), Admit);
-        allowance.set_local(room(1000));
-        assert_eq!([1001, 400, 100, 1, 900].map(|bytes| decide(&allowance, bytes)), [Reject, Admit, Admit, Defer, Defer]);
-        allowance.refund(100);
-        assert_eq!(decide(&allowance, 100), Admit);
-        allowance.set_local(room(1000));
-        assert_eq!(decide(&allowance, 900), Defer, "the measurement may have missed entries in flight");
-        allowance.set_local(room(1000));
-        assert_eq!(decide(&allowance, 900), Admit);
-    }
-
-    #[test]
-    fn the_replica_with_the_least_room_decides_until_its_report_expires() {
-        let allowance = Allowance::default();
-        allowance.set_local(room(1000));
-        allowance.set_followers(10);
-        assert_eq!(decide(&allowance, 11), Reject);
-        allowance.0.lock().followers.as_mut().unwrap().received -= VALID_FOR;
-        assert_eq!(decide(&allowance, 11), Admit);
-    }
-
-    #[test]
-    fn a_full_pool_defers_all_but_reserved_room() {
-        let allowance = Allowance::default();
-        for (is_reserved, expected) in [(false, Defer), (true, Admit)] {
-            allowance.set_local(Measurement { is_reserved, ..room(1000) });
-            assert_eq!(allowance.0.lock().decide(NewSeries { count: 1, bytes: 1, continuing: 0 }, false), expected);
-        }
-    }
-
-    #[test]
-    fn c9_continuing_series_need_no_room_and_wait_while_the_pool_is_full() {
-        let allowance = Allowance::default();
-        allowance.set_local(room(0));
-        let decide = |count, has_pool_room| allowance.0.lock().decide(NewSeries { count, bytes: count, continuing: 5 }, has_pool_room);
-        assert_eq!([decide(0, true), decide(1, true), decide(0, false), decide(1, false)], [Admit, Reject, Defer, Defer]);
+    /// Whether idle series should leave the head, because new ones are refused or soon will be.
+    pub(super) fn wants_eviction(&self) -> bool {
+        !self.has_room_for_imports() || (self.is_refusing_early() && self.findings().has_idle_series)
     }
 }

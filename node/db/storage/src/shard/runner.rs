@@ -17,7 +17,7 @@ pub use batching::{BATCH_PERIOD, BatchWait};
 pub use part::{Lookup, Outcome, QueuedWrite};
 pub use queue::{WriteQueue, WriteReceipt};
 
-use super::allowance::Allowance;
+use super::allowance::{Allowance, NewPart};
 use super::desk;
 use super::registry::LocalShard;
 use crate::shard::twin::Twin;
@@ -274,7 +274,11 @@ impl Runner {
                 reply.send(Outcome::Unavailable("the elected HA replica has not returned from an outage yet".to_owned()));
                 continue;
             }
-            match builder.add_part_with(&self.local.shard, input, &continuing, |new| self.admit(new, now_ms, &mut new_series)) {
+            let is_rule_output = part.is_rule_output;
+            let added = builder.add_part_with(&self.local.shard, input, &continuing, |new, rows| {
+                self.admit(NewPart { new, rows, is_rule_output }, now_ms, &mut new_series)
+            });
+            match added {
                 Ok(()) => replies.push(reply),
                 Err(PartError::NeedsLabels) => {
                     reply.send(Outcome::NeedsLabels);
@@ -294,26 +298,25 @@ impl Runner {
     }
 
     /// Decides about the new series of a part. Those that it admits take room, and are added to `admitted`.
-    fn admit(&self, new: NewSeries, now_ms: i64, admitted: &mut NewSeries) -> Admission {
+    fn admit(&self, part: NewPart<'_>, now_ms: i64, admitted: &mut NewSeries) -> Admission {
         let LocalShard { shard, allowance, workspace, .. } = &*self.local;
         let awaits_budgets = || self.meta.workspace(workspace.as_str()).is_some_and(|of| desk::awaits_budgets(shard, &of.record, now_ms));
         let admission = if shard.rules_version() < RulesVersion::V3 {
             if self.head_room.is_left() { Admission::Admit } else { Admission::Defer }
-        } else if !self.local.is_recovered() || (new.count > 0 && awaits_budgets()) {
+        } else if !self.local.is_recovered() || (part.new.count > 0 && awaits_budgets()) {
             // Until the log is replayed, the head lacks existing series and their memory.
             Admission::Defer
         } else {
-            allowance.admit(shard, new, &self.head_room)
+            allowance.admit(shard, part, now_ms, self.head_room.is_left())
         };
-        match admission {
-            Admission::Admit => {
-                self.head_room.take(new.count + new.continuing);
-                admitted.count += new.count;
-                admitted.bytes += new.bytes;
-            }
-            Admission::Reject { .. } => self.head_room.take(new.continuing),
-            Admission::Defer => {}
-        }
+        let taken = match &admission {
+            Admission::Admit => part.new,
+            Admission::Reject(rejection) => part.only(|row| rejection.spared.contains(&row.fp128)),
+            Admission::Defer => NewSeries::default(),
+        };
+        self.head_room.take(taken.count + taken.continuing);
+        admitted.count += taken.count;
+        admitted.bytes += taken.bytes;
         admission
     }
 

@@ -4,14 +4,13 @@
 
 use crate::shard::LocalShard;
 use crate::shard::desk::MOVING_MS;
+use crate::shard::growth::IDLE_MS;
 use bytes::Bytes;
 use meta::state::WorkspaceRecord;
 use model::Timestamp;
 use relabel::RelabelRule;
 use tsdb::entry;
 
-/// Time without a sample after which a series is evicted: two scrapes of one minute.
-const IDLE_MS: i64 = 2 * 60_000;
 /// Time after a change of rules until all routers apply them.
 const PROPAGATION_MS: i64 = 10_000;
 /// Time between two entries after a change of rules.
@@ -54,7 +53,7 @@ impl EarlyEviction {
         {
             return Some(entry::evict_moved(now_ms, newest.rev));
         }
-        let is_full = !local.allowance.has_room_for_imports() && local.shard.series_in_head() > 0;
+        let is_full = local.allowance.wants_eviction() && local.shard.series_in_head() > 0;
         let after_change = self.after_change(&workspace.service.ingest.write_relabel_configs, is_tight, now_ms);
         self.when_full(is_full, now_ms).or(after_change).map(|before_ms| entry::evict_before(now_ms, before_ms))
     }

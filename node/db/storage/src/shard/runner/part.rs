@@ -22,6 +22,8 @@ pub struct QueuedWrite {
     pub is_restore: bool,
     /// Whether the rows come from a scrape.
     pub is_scrape: bool,
+    /// Whether the rows are the results of rules.
+    pub is_rule_output: bool,
 }
 
 /// Which series of a part are active in the workspace, but not in the shard.

@@ -207,7 +207,15 @@ mod tests {
     use std::task::{Context, Poll, Wake, Waker};
 
     fn part(bytes: usize) -> QueuedWrite {
-        QueuedWrite { batch_id: 1, generation: 1, rows: Bytes::from(vec![0; bytes]), twin: None, is_restore: false, is_scrape: false }
+        QueuedWrite {
+            batch_id: 1,
+            generation: 1,
+            rows: Bytes::from(vec![0; bytes]),
+            twin: None,
+            is_restore: false,
+            is_scrape: false,
+            is_rule_output: false,
+        }
     }
 
     #[tokio::test]
