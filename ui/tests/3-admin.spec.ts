@@ -25,6 +25,33 @@ test("a drop rule is tried and applied", async ({ page, cluster, open }) => {
   await expect(page.getByRole("region", { name: "Ingest rules" }).locator("tbody tr")).toHaveText([/noisy/]);
 });
 
+test("a refusal of series leads from the status to its drop rule", async ({ page, cluster, open }) => {
+  const exploding = { __name__: "requests.total", job: "api" };
+  await cluster.write({ ...exploding, request_id: "1" }, { ...exploding, request_id: "2" }, exploding, { ...exploding, job: "web" });
+  // Filling the memory of these nodes would disturb the other tests.
+  const problem = {
+    kind: "series_refused",
+    summary: "Workspace default is short of series memory.",
+    cannot: ["add_series"],
+    workspaces: ["default"],
+    workspaceCount: 1,
+    runbook: "docs/operate/runbooks.md#new-series-are-refused",
+    series: { metric: "requests.total", job: "api", label: "request_id" },
+  };
+  await page.route("**/cluster/status", async (route) => {
+    const { data } = (await (await route.fetch()).json()) as { data: object };
+    await route.fulfill({ json: { status: "success", data: { ...data, verdict: "degraded", problems: [problem] } } });
+  });
+  await open("cluster", { workspace: "system" });
+  await page.getByRole("link", { name: "Draft a drop rule" }).click();
+  await page.unrouteAll({ behavior: "wait" });
+  await expect(page.getByLabel("Drop series whose __name__;job;request_id matches")).toHaveValue("requests\\.total;api;.+");
+  await expect(page.getByText("2 series would be dropped")).toBeVisible();
+  await confirm(page, "Apply rule");
+  await page.getByRole("row", { name: "request_id" }).getByRole("button", { name: "Remove" }).click();
+  await confirm(page, "Remove");
+});
+
 test("a destination shows its error and the range that it has skipped", async ({ page, cluster, open }) => {
   const route = "workspaces/default/forwarding";
   await cluster.write({ __name__: "forwarded" });

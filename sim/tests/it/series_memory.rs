@@ -1,5 +1,7 @@
 //! Workspaces share the memory for series, and neither imports nor resharding bypass the series limits.
 
+mod explosions;
+
 use crate::support::{TIMEOUT, call, create_workspace, data, list, value, wait_level, wait_metric, wait_placed_on, write};
 use model::ShardId;
 use serde_json::{Value, json};

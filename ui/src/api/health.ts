@@ -13,7 +13,17 @@ export interface Problem {
   cannot: string[];
   /** The number of workspaces in which they fail. */
   workspaceCount: number;
+  /** The first of these workspaces. */
+  workspaces: string[];
   runbook: string;
+  series?: RefusedSeries;
+}
+
+/** The metric or job whose new series are refused, and its label with the most values. */
+export interface RefusedSeries {
+  metric: string | null;
+  job: string | null;
+  label: string;
 }
 
 /** The verdict of the node that serves the page. */

@@ -26,6 +26,14 @@ function forBanner(problems: Problem[]): Problem[] {
   return reworded.sort((a, b) => Number(CAUSES.includes(b.kind)) - Number(CAUSES.includes(a.kind)));
 }
 
+/** Leads to a drop rule for the refused series, or else to the largest metrics of the workspace. */
+function RefusalLink({ series, workspaces: [workspace] }: Problem) {
+  if (!workspace) return null;
+  if (!series) return <Link href={pageHref("cardinality", { workspace })}>Find the largest metrics</Link>;
+  const params = { workspace, drop_metric: series.metric ?? "", drop_job: series.job ?? "", drop_label: series.label };
+  return <Link href={pageHref("cardinality", params)}>Draft a drop rule</Link>;
+}
+
 function ProblemLine(problem: Problem) {
   const { kind, runbook } = problem;
   const withAliases = useAliases();
@@ -36,6 +44,12 @@ function ProblemLine(problem: Problem) {
       <Text size="sm">
         {summary} {kind === "notifications_failing" ? impact : <b>{impact}</b>}{" "}
         <Link href={pageHref("runbooks", { section: runbook.split("#")[1] ?? "" })}>Runbook</Link>
+        {kind === "series_refused" && (
+          <>
+            {" · "}
+            <RefusalLink {...problem} />
+          </>
+        )}
       </Text>
       {kind === "notifications_failing" && <FailingReceivers />}
     </div>

@@ -3,7 +3,8 @@
 pub(super) mod show;
 
 use crate::ApiHandle;
-use crate::admin::health::is_former;
+use crate::access::Granted;
+use crate::admin::health::{is_former, may_see_series};
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
 use crate::http::respond;
@@ -36,10 +37,11 @@ pub async fn answer(
     endpoint: ClusterEndpoint,
     path: &HashMap<String, String>,
     params: &Params,
+    granted: &Granted,
 ) -> Result<Response, ApiError> {
     let meta = node.cluster().meta().get();
     let data = match endpoint {
-        ClusterEndpoint::ClusterStatus => json!(show::status(node, &meta)),
+        ClusterEndpoint::ClusterStatus => json!(show::status(node, &meta, &|id| may_see_series(node, granted, id))),
         ClusterEndpoint::ClusterNodes => meta.stores.values().map(|store| json!(show::store(node, &meta, store))).collect(),
         ClusterEndpoint::ClusterShards => {
             let heard = Heard::of(node).await;

@@ -137,7 +137,7 @@ async fn of_this_node(node: &ApiHandle, endpoint: DebugEndpoint, duration: Durat
                 "cores": base::compute::cores(),
                 "startTimeMs": node.start_time_ms(),
                 "timeMs": now_ms,
-                "cluster": show::status(node, &cluster.meta().get()),
+                "cluster": show::status(node, &cluster.meta().get(), &|_| false),
             });
             format!("{status:#}\n").into()
         }

@@ -42,7 +42,7 @@ pub(super) async fn dispatch(
         E::ShowCostReport => Box::pin(data_plane::cost_report(node, &granted, request)).await.into_response(),
         E::Control(operation) => amp::answer(node, operation, path, &granted, request).await,
         E::CreateChosenWorkspace => Box::pin(amp::create_chosen(node, path, request)).await,
-        E::WorkspaceHealth => admin::health::of_workspace(node, part("workspace")),
+        E::WorkspaceHealth => admin::health::of_workspace(node, part("workspace"), &granted),
         E::ShowUsage => limits_api::usage(node, part("workspace")).await.into_response(),
         E::ShowLimits => limits_api::show(node, part("workspace")).await.into_response(),
         E::PutLimits => limits_api::put(node, part("workspace"), &granted, request).await.into_response(),
@@ -53,7 +53,7 @@ pub(super) async fn dispatch(
             Box::pin(admin::readers_api::answer(node, endpoint, part("workspace"), part("dashboard"), request)).await.into_response()
         }
         E::Cluster(endpoint) => match Params::new(request.uri().query().unwrap_or(""), None) {
-            Ok(params) => cluster_api::answer(node, endpoint, path, &params).await.into_response(),
+            Ok(params) => cluster_api::answer(node, endpoint, path, &params, &granted).await.into_response(),
             Err(error) => error.into_response(),
         },
         E::Backup(endpoint) => {

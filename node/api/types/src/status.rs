@@ -158,6 +158,20 @@ pub struct Problem {
     pub workspace_count: usize,
     /// The page and section of the runbook.
     pub runbook: String,
+    /// The series that are refused, if the problem concerns only some and the caller may read them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub series: Option<RefusedSeries>,
+}
+
+/// The series of a metric, of a job, or of a metric in a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RefusedSeries {
+    /// The name of the metric.
+    pub metric: Option<String>,
+    /// The value of the label `job`.
+    pub job: Option<String>,
+    /// Their label with the most values.
+    pub label: String,
 }
 
 /// A setting that has several values in the cluster. The values are never shown.

@@ -7,6 +7,7 @@ import { Stat } from "../../components/Section";
 import { formatCount, formatSeries } from "../../lib/format";
 import { pageHref, useParam } from "../../lib/url";
 import { DrillDown } from "./DrillDown";
+import { LinkedDropRule } from "./DropRule";
 import { IngestRules } from "./IngestRules";
 import { dropLabel, dropSeries } from "./rules";
 import { TopList, TOP_LIMIT, type Entry } from "./TopList";
@@ -35,6 +36,7 @@ export default function CardinalityPage() {
         <Overview />
       )}
       <IngestRules />
+      <LinkedDropRule />
     </>
   );
 }

@@ -7,9 +7,10 @@ import { useChange } from "../../api/hooks";
 import { useSession } from "../../app/session";
 import { Failure, Loaded } from "../../components/Loaded";
 import { formatCount } from "../../lib/format";
+import { setParams, useParam } from "../../lib/url";
 import { ReaderTable } from "../cost/Readers";
 import type { Reader } from "../cost/types";
-import { editRules, type RelabelRule } from "./rules";
+import { dropGrowth, editRules, type RelabelRule } from "./rules";
 
 const OUTCOMES = ["dropped", "changed", "merged", "refused"] as const;
 type Outcome = (typeof OUTCOMES)[number];
@@ -29,10 +30,25 @@ export function DropRule({ name, draft }: { name: string; draft: RelabelRule }) 
       <Button size="compact-xs" variant="subtle" aria-label={`Drop ${name}`} onClick={open}>
         Drop…
       </Button>
-      <Modal opened={isOpen} onClose={close} title="Draft a drop rule" size="lg" closeButtonProps={{ "aria-label": "Close" }}>
-        <Draft draft={draft} close={close} />
-      </Modal>
+      <DraftDialog isOpen={isOpen} draft={draft} close={close} />
     </>
+  );
+}
+
+/** The rule that the address of the page proposes, as in the link of a problem. */
+export function LinkedDropRule() {
+  const metric = useParam("drop_metric");
+  const job = useParam("drop_job");
+  const draft = dropGrowth(metric, job, useParam("drop_label"));
+  const close = () => setParams({ drop_metric: null, drop_job: null, drop_label: null }, true);
+  return metric || job ? <DraftDialog key={JSON.stringify(draft)} isOpen draft={draft} close={close} /> : null;
+}
+
+function DraftDialog({ isOpen, draft, close }: { isOpen: boolean; draft: RelabelRule; close: () => void }) {
+  return (
+    <Modal opened={isOpen} onClose={close} title="Draft a drop rule" size="lg" closeButtonProps={{ "aria-label": "Close" }}>
+      <Draft draft={draft} close={close} />
+    </Modal>
   );
 }
 

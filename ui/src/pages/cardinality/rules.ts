@@ -22,6 +22,15 @@ export const dropSeries = (labels: Labels): RelabelRule => ({
   regex: Object.values(labels).map(literal).join(";"),
 });
 
+/** Drops the series of a metric or job that have the label which grew. Its other series stay. */
+export function dropGrowth(metric: string, job: string, label: string): RelabelRule {
+  const patterns = new Map<string, string>();
+  if (metric) patterns.set("__name__", literal(metric));
+  if (job) patterns.set("job", literal(job));
+  if (label && !patterns.has(label)) patterns.set(label, ".+");
+  return { action: "drop", source_labels: [...patterns.keys()], regex: [...patterns.values()].join(";") };
+}
+
 export const dropLabel = (name: string): RelabelRule | undefined =>
   name === "__name__" ? undefined : { action: "labeldrop", regex: literal(name) };
 

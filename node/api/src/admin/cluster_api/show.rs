@@ -1,7 +1,7 @@
 //! What `/cluster` reports.
 
 use crate::ApiHandle;
-use crate::admin::health::{Observations, assess, current_leader, shown_difference};
+use crate::admin::health::{Observations, SeriesAccess, assess, current_leader, shown_difference};
 use api_types::Open;
 use api_types::cluster::{Change, Generation, Node, NodeState, Operator, Replica, Scale, Shard, Workspace, WorkspaceDetails};
 use api_types::status::{Readiness, Status, UnavailableReplica};
@@ -57,7 +57,7 @@ impl Heard {
     }
 }
 
-pub(in crate::admin) fn status(node: &ApiHandle, meta: &MetaState) -> Status {
+pub(in crate::admin) fn status(node: &ApiHandle, meta: &MetaState, may_see_series: SeriesAccess<'_>) -> Status {
     // Read first, so that a node that becomes silent meanwhile counts either here or in the overview.
     let longest_silence_ms = u64::try_from(node.cluster().longest_silence().as_millis()).ok();
     let overview = Overview::of(node.cluster(), meta);
@@ -81,7 +81,7 @@ pub(in crate::admin) fn status(node: &ApiHandle, meta: &MetaState) -> Status {
     Status {
         verdict: Some(assessment.verdict.name().to_owned()),
         redundancy: Some(assessment.redundancy.to_owned()),
-        problems: assessment.shown_problems(),
+        problems: assessment.shown_problems(may_see_series),
         cluster_id: meta.cluster_id.clone(),
         revision: meta.revision,
         level: meta.level,

@@ -1,8 +1,8 @@
 //! Derives the verdict and its problems from the meta state and the observations. Reads no clock and does no I/O.
 
-use super::agreement;
 use super::observe::Observations;
-use super::problem::{Activity, Kind, Problem, Verdict, counted, named};
+use super::problem::{Activity, Kind, Problem, SeriesAccess, Verdict, counted, named};
+use super::{agreement, refusals};
 use Activity::{ChangeSettings, EvaluateRules, Notify, Query, Write};
 use api_types::status;
 use base::config::Agreement;
@@ -39,6 +39,7 @@ pub(crate) fn assess(meta: &MetaState, seen: &Observations) -> Assessment {
     let mut problems = outages(meta, seen);
     problems.extend(damage(meta, seen));
     problems.extend(workspace_problems(meta, seen));
+    problems.extend(refusals::problems(meta, seen));
     problems.extend(replication_problems(meta, seen));
     problems.extend(node_problems(meta, seen));
     problems.extend(impairments(meta, seen));
@@ -73,18 +74,22 @@ const fn verdict(problems: &[Problem], is_down: bool) -> Verdict {
 
 impl Assessment {
     /// Returns the problems for operators.
-    pub(crate) fn shown_problems(&self) -> Vec<status::Problem> {
+    pub(crate) fn shown_problems(&self, may_see_series: SeriesAccess<'_>) -> Vec<status::Problem> {
         let place = |problem: &Problem| match problem.workspaces.len() {
             count if count == self.workspace_count => "any workspace".to_owned(),
             _ => named("workspace", &problem.workspaces),
         };
-        self.problems.iter().map(|problem| problem.shown(&place(problem))).collect()
+        self.problems.iter().map(|problem| problem.shown(&place(problem), may_see_series)).collect()
     }
 
-    /// Returns the verdict on one workspace and the problems that affect it, one of each kind and without details.
-    pub(super) fn workspace_json(&self, id: &str) -> Value {
+    /// Returns the verdict on one workspace and the problems that affect it. Except for refusals, there is one of each kind, without details.
+    pub(super) fn workspace_json(&self, id: &str, may_see_series: SeriesAccess<'_>) -> Value {
         let mut problems: Vec<Problem> = Vec::new();
         for problem in self.problems.iter().chain(&self.limit_problems).filter(|problem| problem.workspaces.contains(id)) {
+            if problem.is_refusal {
+                problems.push(problem.clone());
+                continue;
+            }
             let mut own = problems.pop_if(|last| last.kind == problem.kind).unwrap_or_else(|| Problem {
                 is_partial: true,
                 ..Problem::new(problem.kind, problem.kind.description().to_owned()).preventing(&[], [id.to_owned()].into())
@@ -95,7 +100,7 @@ impl Assessment {
         }
         json!({
             "verdict": verdict(&problems, problems.iter().any(|problem| problem.takes_down(id))).name(),
-            "problems": problems.iter().map(|problem| problem.shown("this workspace")).collect::<Vec<_>>(),
+            "problems": problems.iter().map(|problem| problem.shown("this workspace", may_see_series)).collect::<Vec<_>>(),
         })
     }
 }

@@ -124,6 +124,7 @@ fn findings(node: &ApiHandle, meta: &MetaState) -> Health {
         forwarding_losses: troubled.losses.into_iter().take(REPORTED_MAX).collect(),
         series_limited: node.ingest().series_refusals().workspaces(meta).into_iter().take(REPORTED_MAX).collect(),
         rate_limited: node.ingest().rate_refusals().workspaces(meta).into_iter().take(REPORTED_MAX).collect(),
+        refusals: super::refusals::report(node),
         lacks_cold_backups: impact::lacks_backups(node.storage()),
         ..certificate_findings(node)
     }

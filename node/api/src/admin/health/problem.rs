@@ -1,5 +1,6 @@
 //! The kinds of problems, what they keep users from doing, and their JSON form.
 
+use super::refusals::describe;
 use api_types::status;
 use std::collections::BTreeSet;
 
@@ -9,6 +10,9 @@ const RUNBOOKS: &str = "docs/operate/runbooks.md";
 pub(super) const WORKSPACES_LISTED_MAX: usize = 20;
 /// Names that a sentence lists.
 const NAMES_MAX: usize = 5;
+
+/// Tells whether the reader of a status may see the names of the metrics and jobs of a workspace.
+pub(crate) type SeriesAccess<'a> = &'a dyn Fn(&str) -> bool;
 
 /// The state of the cluster, or of one workspace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,6 +118,7 @@ kinds! {
     NotificationsFailing = "notifications_failing", "flotillanotificationfailures", "Notifications are not being delivered.";
     ForwardingBehind = "forwarding_behind", "flotillaforwardingbehind", "A remote write destination is behind.";
     ForwardingLosses = "forwarding_losses", "flotillaforwardinglosses", "A remote write destination has refused or missed samples.";
+    SeriesRefused = "series_refused", "new-series-are-refused", "New series are refused for lack of memory.";
     SeriesLimited = "series_limited", "flotillasamplesdiscarded", "A limit refuses new series, so their samples and alerts are missing.";
     RateLimited = "rate_limited", "flotillasamplesdiscarded", "The limit of the ingestion rate refuses writes.";
     NodeUnreachable = "node_unreachable", "flotillanodedown", "A node is unreachable.";
@@ -146,12 +151,16 @@ pub(super) struct Problem {
     pub(super) workspaces: BTreeSet<String>,
     /// Whether only the queries of some past times fail.
     pub(super) is_partial: bool,
+    /// Whether it is one of [`super::refusals`]. Its summary concerns one workspace, whose users see it too.
+    pub(super) is_refusal: bool,
+    /// The series that are refused. Only those who may read the workspace see them.
+    pub(super) series: Option<status::RefusedSeries>,
 }
 
 impl Problem {
     /// Creates a problem that keeps users from nothing.
     pub(super) const fn new(kind: Kind, summary: String) -> Self {
-        Self { kind, summary, cannot: BTreeSet::new(), workspaces: BTreeSet::new(), is_partial: false }
+        Self { kind, summary, cannot: BTreeSet::new(), workspaces: BTreeSet::new(), is_partial: false, is_refusal: false, series: None }
     }
 
     pub(super) fn preventing(self, cannot: &[Activity], workspaces: BTreeSet<String>) -> Self {
@@ -165,10 +174,12 @@ impl Problem {
     }
 
     /// Returns the JSON form. `place` names the workspaces in a sentence.
-    pub(super) fn shown(&self, place: &str) -> status::Problem {
+    pub(super) fn shown(&self, place: &str, may_see_series: SeriesAccess<'_>) -> status::Problem {
+        let series = self.series.clone().filter(|_| self.workspaces.iter().all(|id| may_see_series(id)));
         let verb = |activity: &Activity| match activity {
             Activity::Query if self.is_partial => "query some past samples".to_owned(),
             Activity::EvaluateRules if self.kind == Kind::RulesWaiting => "get current results from the waiting groups".to_owned(),
+            Activity::AddSeries if self.series.is_some() => "add such series".to_owned(),
             Activity::Forward => "forward all samples".to_owned(),
             Activity::Notify => "be notified".to_owned(),
             other => other.name().replace('_', " "),
@@ -176,12 +187,13 @@ impl Problem {
         let verbs: Vec<String> = self.cannot.iter().map(verb).collect();
         status::Problem {
             kind: self.kind.name().to_owned(),
-            summary: self.summary.clone(),
+            summary: series.as_ref().map_or_else(|| self.summary.clone(), |series| format!("{} {}", self.summary, describe(series))),
             impact: (!verbs.is_empty()).then(|| format!("Users cannot {} in {place}.", join(&verbs, "or"))),
             cannot: self.cannot.iter().map(|activity| activity.name().to_owned()).collect(),
             workspaces: self.workspaces.iter().take(WORKSPACES_LISTED_MAX).cloned().collect(),
             workspace_count: self.workspaces.len(),
             runbook: format!("{RUNBOOKS}#{}", self.kind.anchor()),
+            series,
         }
     }
 }

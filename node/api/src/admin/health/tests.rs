@@ -9,7 +9,7 @@ use meta::backup::{Job, JobState, Progress, Task};
 use meta::gap::{Gap, GapCause};
 use meta::state::{ChangeReason, ReplicaChange, ShardRecord};
 use meta::{MetaState, testing};
-use proto::node::Health;
+use proto::node::{Health, RefusalCause, RefusedSeries, WorkspaceRefusal};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -52,7 +52,7 @@ fn sentences(problems: &Value) -> Vec<String> {
 }
 
 fn texts(assessment: &Assessment) -> Vec<String> {
-    sentences(&json!(assessment.shown_problems()))
+    sentences(&json!(assessment.shown_problems(&|_| true)))
 }
 
 #[test]
@@ -75,7 +75,27 @@ fn unreadable_cold_days_affect_only_past_queries_and_missing_backups_only_add_ri
         "The cold store has the only copy of old days, and no backups are scheduled.",
     ];
     assert_eq!((assessment.verdict, texts(&assessment)), (Verdict::Degraded, expected.map(str::to_owned).to_vec()));
-    assert_eq!(["default", "system"].map(|id| assessment.workspace_json(id)["verdict"].clone()), ["degraded", "healthy"]);
+    assert_eq!(["default", "system"].map(|id| assessment.workspace_json(id, &|_| true)["verdict"].clone()), ["degraded", "healthy"]);
+}
+
+#[test]
+fn a_refusal_degrades_the_cluster_and_names_its_series_only_to_their_readers() {
+    let series = RefusedSeries { metric: Some("requests".into()), job: Some("api".into()), label: "id".into() };
+    let refusal = WorkspaceRefusal { workspace: "default".into(), cause: RefusalCause::SeriesGrowth.into(), series: Some(series) };
+    let unknown_cause = WorkspaceRefusal { cause: 999, ..refusal.clone() };
+    let deleted = WorkspaceRefusal { workspace: "deleted".into(), ..refusal.clone() };
+    let assessment =
+        assess(&cluster(3), &reporting(&[1, 2], &Health { refusals: vec![refusal, unknown_cause, deleted], ..Health::default() }));
+    let expected = "Workspace default is short of series memory, and refuses new series of the metric or job that grew most. \
+        That is the metric \"requests\" in the job \"api\", whose label \"id\" has the most values. \
+        Users cannot add such series in workspace default.";
+    assert_eq!((assessment.verdict, texts(&assessment)), (Verdict::Degraded, vec![expected.to_owned()]));
+    let own = assessment.workspace_json("default", &|_| true);
+    assert_eq!(own["problems"][0]["series"], json!({"metric": "requests", "job": "api", "label": "id"}));
+    assert_eq!(assessment.workspace_json("system", &|_| true)["verdict"], "healthy");
+    for hidden in [json!(assessment.shown_problems(&|id| id != "default")), assessment.workspace_json("default", &|_| false)] {
+        assert!(hidden.to_string().contains("grew most") && !hidden.to_string().contains("requests"), "{hidden}");
+    }
 }
 
 #[test]
@@ -103,7 +123,7 @@ fn a_gap_degrades_its_workspace() {
         let mut meta = cluster(3);
         meta.workspaces.get_mut("default").unwrap().service.add_gap(Gap::new((0, 1), cause));
         assert_eq!(outcome(&meta, &Observations::default()).1, [kind]);
-        assert_eq!(assess(&meta, &Observations::default()).workspace_json("default")["verdict"], "degraded");
+        assert_eq!(assess(&meta, &Observations::default()).workspace_json("default", &|_| true)["verdict"], "degraded");
     }
 }
 
@@ -121,7 +141,7 @@ fn two_of_three_nodes_down_stop_everything_although_no_replica_has_noticed() {
             "This node cannot reach nodes disk-2 and disk-3.",
         ]
     );
-    let own = assessment.workspace_json("default");
+    let own = assessment.workspace_json("default", &|_| true);
     assert_eq!(own["verdict"], "down");
     assert_eq!(
         sentences(&own["problems"]),
@@ -139,13 +159,13 @@ fn workspaces_without_their_key_are_down_and_listed_up_to_a_bound() {
         Observations { unavailable: locked.map(|replica| (replica.replica, Cause::MissingKey)).collect(), ..Observations::default() };
     let assessment = assess(&meta, &seen);
     assert_eq!(assessment.verdict, Verdict::Degraded);
-    let first = &json!(assessment.shown_problems())[0];
+    let first = &json!(assessment.shown_problems(&|_| true))[0];
     assert_eq!((first["workspaces"].as_array().unwrap().len(), &first["workspaceCount"]), (WORKSPACES_LISTED_MAX, &json!(30)));
     assert_eq!(first["cannot"], json!(["write", "query", "evaluate_rules"]));
     assert!(texts(&assessment)[0].ends_with("in workspaces w00, w01, w02, w03, w04 and 25 more."));
     assert_eq!(texts(&assessment)[1], "The cause missing_key makes 90 replicas unavailable.");
-    assert_eq!(assessment.workspace_json("w29")["verdict"], "down");
-    assert_eq!(assessment.workspace_json("default"), json!({"verdict": "healthy", "problems": []}));
+    assert_eq!(assessment.workspace_json("w29", &|_| true)["verdict"], "down");
+    assert_eq!(assessment.workspace_json("default", &|_| true), json!({"verdict": "healthy", "problems": []}));
 }
 
 #[test]
@@ -155,7 +175,7 @@ fn a_shard_of_an_earlier_generation_stops_only_queries_of_the_past() {
     generations.push(meta::state::GenerationRecord { generation: 2, rev: 2, from_ms: 5, shards: vec![77] });
     let unavailable = meta.shards[&1].replicas.iter().map(|replica| (replica.replica, Cause::Damaged)).collect();
     let assessment = assess(&meta, &Observations { unavailable, ..Observations::default() });
-    assert_eq!((assessment.verdict, &assessment.workspace_json("default")["verdict"]), (Verdict::Degraded, &json!("degraded")));
+    assert_eq!((assessment.verdict, &assessment.workspace_json("default", &|_| true)["verdict"]), (Verdict::Degraded, &json!("degraded")));
     assert!(texts(&assessment)[0].ends_with("Users cannot query some past samples in workspace default."));
 }
 
@@ -192,7 +212,10 @@ fn damage_stops_queries_only_if_no_replica_is_intact() {
     let (meta, damaged) = (cluster(3), Health { damaged_shards: vec![1], ..Health::default() });
     assert_eq!(texts(&assess(&meta, &reporting(&[2], &damaged))), ["Stored data is damaged on node disk-2."]);
     let assessment = assess(&meta, &reporting(&[1, 2, 3], &damaged));
-    assert_eq!((assessment.verdict, &json!(assessment.shown_problems())[0]["workspaces"]), (Verdict::Degraded, &json!(["default"])));
+    assert_eq!(
+        (assessment.verdict, &json!(assessment.shown_problems(&|_| true))[0]["workspaces"]),
+        (Verdict::Degraded, &json!(["default"]))
+    );
 }
 
 #[test]
@@ -217,8 +240,8 @@ fn the_problems_of_one_workspace_degrade_the_cluster_and_are_hidden_from_the_oth
             "Notifications are not being delivered. Users cannot be notified in workspace default.",
         ]
     );
-    assert_eq!(assessment.workspace_json("default")["verdict"], "degraded");
-    assert_eq!(assessment.workspace_json("system"), json!({"verdict": "healthy", "problems": []}));
+    assert_eq!(assessment.workspace_json("default", &|_| true)["verdict"], "degraded");
+    assert_eq!(assessment.workspace_json("system", &|_| true), json!({"verdict": "healthy", "problems": []}));
 }
 
 #[test]
@@ -267,7 +290,7 @@ fn backups_fail_until_the_next_good_one_and_when_the_schedule_is_behind() {
     let fails = |meta: &MetaState, hours: i64, interval_hours: Option<u64>| {
         let backup_interval = interval_hours.map(|hours| Duration::from_secs(hours * 3600));
         let assessment = assess(meta, &Observations { now_ms: hours * HOUR_MS, backup_interval, ..Observations::default() });
-        assert!(!json!(assessment.shown_problems()).to_string().contains("a secret"));
+        assert!(!json!(assessment.shown_problems(&|_| true)).to_string().contains("a secret"));
         assessment.verdict == Verdict::Degraded
     };
     let mut meta = cluster(1);
