@@ -1,10 +1,12 @@
 //! The recorder of the process. Each crate defines its own metrics.
 
+use base::config::Machine;
 use cluster::exposition::Exposition;
 use metrics::{describe_gauge, gauge};
 use metrics_exporter_prometheus::PrometheusBuilder;
 
 const BUILD_INFO: &str = "prometheus_build_info";
+const MEMORY_LIMIT: &str = "flotilla_memory_limit_bytes";
 
 /// Builds a recorder without installing it.
 #[must_use]
@@ -20,6 +22,7 @@ pub fn install() -> Option<Exposition> {
     metrics::set_global_recorder(exposition.clone()).ok()?;
     describe();
     gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION"), "revision" => crate::BUILD.revision, "application" => "flotilla").set(1.0);
+    gauge!(MEMORY_LIMIT).set(Machine::read().memory_bytes as f64);
     Some(exposition)
 }
 
@@ -39,5 +42,9 @@ pub fn describe() {
     forward::metrics::describe();
     api::metrics::describe();
     api::replacement::gauges::describe();
+    describe_gauge!(
+        MEMORY_LIMIT,
+        "The memory of the machine, or the limit of the container if that is lower, at the start of the process."
+    );
     describe_gauge!(BUILD_INFO, "Always 1. The labels give the version of this binary.");
 }

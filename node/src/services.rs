@@ -59,6 +59,10 @@ impl Services {
             "backups",
             backup::jobs::run(Arc::new(BackupHandle { ingest: Arc::clone(&self.db.ingest), documents: rules(), silences })),
         );
+        let cluster = Arc::clone(&self.db.cluster);
+        let counted = machines.clone();
+        self.rules.alert_pool().count_replicas(Box::new(move |visit| counted.visit(&cluster, visit)));
+        tasks.spawn("alert pool", rules::pool::run(rules()));
         let owner = rules();
         let leaders = control_groups::Parts {
             cluster: Arc::clone(&self.db.cluster),

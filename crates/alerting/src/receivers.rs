@@ -47,8 +47,8 @@ pub use response::{Protocol, Rejection, xml_element};
 pub use sns::{AwsCredentials, AwsRole, AwsSigning};
 pub use webhook::webhook_body;
 
+use crate::LabelSet;
 use section::Section;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use yaml::Node;
@@ -94,7 +94,7 @@ pub struct Receiver {
     /// The name that routes refer to.
     pub name: String,
     /// The labels by which the API filters receivers, including `name`.
-    pub labels: BTreeMap<String, String>,
+    pub labels: LabelSet,
     /// Where notifications go. A receiver without integrations discards them.
     pub integrations: Vec<Integration>,
     /// The line on which the receiver starts.
@@ -169,7 +169,7 @@ impl Receiver {
         if let Some(label) = labels.insert("name".to_owned(), name.clone()).filter(|label| *label != name) {
             return Err(Cause::NameLabel { name, label }.at(section.line_of("labels")));
         }
-        Ok(Self { name, labels, integrations, line: node.line })
+        Ok(Self { name, labels: labels.into(), integrations, line: node.line })
     }
 }
 

@@ -10,6 +10,7 @@
 //! | `recording` | the samples of a recording rule |
 //! | `expand` | the labels and annotations of alerts |
 //! | `state` | the alerts of a rule, and changes to them |
+//! | `room` | what alerts take, and what is left out for lack of room |
 //! | `late` | what Alertmanager is told about alerts that fire late |
 //! | `transition` | the evaluation of an alerting rule; `ALERTS` and `ALERTS_FOR_STATE` |
 
@@ -20,6 +21,7 @@ mod file;
 mod group;
 mod late;
 mod recording;
+mod room;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -31,8 +33,9 @@ pub use file::{CheckExpr, RuleFile, parse_file, parse_group};
 pub use group::{MimirFields, Rule, RuleGroup, RuleKind, slot_at, slot_offset_ms};
 pub(crate) use late::BRIEF_MS;
 pub use late::{FiringPeriod, LATE_SLOT_MS, LateNotice, SlotTiming};
+pub use room::{AlertLoad, Omissions};
 pub use state::{Alert, AlertState, Change, Lifecycle, RuleState, Transition};
-pub use transition::{Evaluation, Outcome, RESOLVED_RETENTION_MS, Treatment};
+pub use transition::{Evaluation, Outcome, RESOLVED_RETENTION_MS, Scope, Treatment};
 
 use model::{FloatHistogram, Labels};
 use std::sync::Arc;

@@ -21,8 +21,8 @@ fn check_notification(source: &str) -> Option<()> {
     let labels = KeyValues::from([("alertname", "Down"), ("job", MARKUP)].map(|(name, value)| (name.to_owned(), value.to_owned())));
     let alert = Alert {
         status: Status::Firing,
-        labels: labels.clone(),
-        annotations: labels.clone(),
+        labels: labels.clone().into(),
+        annotations: labels.clone().into(),
         starts_at_ms: NOW_MS - 90_500,
         ends_at_ms: None,
         generator_url: "http://a.test/?b=c d".to_owned(),

@@ -12,6 +12,7 @@ pub mod features_api;
 mod federate;
 pub(crate) mod gaps;
 pub mod import;
+pub(crate) mod listing;
 pub mod metadata_api;
 pub(crate) mod name_stats;
 pub mod query_api;

@@ -3,6 +3,7 @@
 mod api;
 mod clients;
 mod mail;
+mod memory;
 mod own_rules;
 mod payloads;
 mod reference;

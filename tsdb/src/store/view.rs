@@ -53,6 +53,12 @@ impl StoreView {
         Ok(())
     }
 
+    /// The number of pages of the checkpoint.
+    #[must_use]
+    pub fn page_count(&self) -> u32 {
+        self.manifest.pages
+    }
+
     /// Reads one page of the checkpoint. Pages are numbered from 0.
     ///
     /// # Errors

@@ -9,8 +9,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Labels or annotations.
-pub type LabelSet = Shared<BTreeMap<String, String>>;
+pub use crate::LabelSet;
 
 /// The end time of a firing alert from a rule.
 pub const NEVER: Timestamp = Timestamp::MAX;
@@ -25,7 +24,7 @@ impl Fingerprint {
 
     /// Computes FNV-1a over the sorted names and values, each followed by the byte 0xff.
     #[must_use]
-    pub fn of(labels: &BTreeMap<String, String>) -> Self {
+    pub fn of(labels: &LabelSet) -> Self {
         let bytes = labels.iter().flat_map(|(name, value)| [name, value]).flat_map(|text| text.bytes().chain([0xff]));
         Self(bytes.fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)))
     }
@@ -49,7 +48,7 @@ impl<'de> Deserialize<'de> for Fingerprint {
     }
 }
 
-/// Returns what a label set counts for in a size limit.
+/// Returns what a map of texts counts for in a size limit.
 #[must_use]
 pub fn labels_bytes(labels: &BTreeMap<String, String>) -> usize {
     labels.iter().map(|(name, value)| name.len() + value.len() + 8).sum()
@@ -57,24 +56,27 @@ pub fn labels_bytes(labels: &BTreeMap<String, String>) -> usize {
 
 /// Formats labels as Alertmanager does in group keys: `{a="1", b="2"}`.
 #[must_use]
-pub fn format_labels(labels: &BTreeMap<String, String>) -> String {
+pub fn format_labels(labels: &LabelSet) -> String {
     let pairs: Vec<String> = labels.iter().map(|(name, value)| format!("{name}={}", quote(value))).collect();
     format!("{{{}}}", pairs.join(", "))
 }
 
 /// Orders alerts as in a notification: by `job`, by `instance`, by the number of labels, and then by the labels.
 #[must_use]
-pub fn notification_order(a: &BTreeMap<String, String>, b: &BTreeMap<String, String>) -> Ordering {
-    let by = |name: &str| (!a.contains_key(name), a.get(name)).cmp(&(!b.contains_key(name), b.get(name)));
+pub fn notification_order(a: &LabelSet, b: &LabelSet) -> Ordering {
+    let by = |name: &str| {
+        let [a, b] = [a.get(name), b.get(name)];
+        (a.is_none(), a).cmp(&(b.is_none(), b))
+    };
     by("job").then_with(|| by("instance")).then_with(|| labels_order(a, b))
 }
 
 /// Orders label sets as Alertmanager does: by the number of labels, and then by the labels.
 #[must_use]
-pub fn labels_order(a: &BTreeMap<String, String>, b: &BTreeMap<String, String>) -> Ordering {
+pub fn labels_order(a: &LabelSet, b: &LabelSet) -> Ordering {
     a.len().cmp(&b.len()).then_with(|| {
         // A label that only one of the two has sorts that one last.
-        let first_difference = a.iter().zip(b).find(|(a, b)| a != b);
+        let first_difference = a.iter().zip(b.iter()).find(|(a, b)| a != b);
         first_difference.map_or(Ordering::Equal, |(a, b)| b.0.cmp(a.0).then_with(|| a.1.cmp(b.1)))
     })
 }
@@ -100,7 +102,7 @@ pub struct Alert {
     /// The annotations.
     pub annotations: LabelSet,
     /// The link to its source.
-    pub generator_url: String,
+    pub generator_url: Shared<String>,
     /// When it started firing.
     pub starts_at_ms: Timestamp,
     /// When it ends or ended.
@@ -119,7 +121,7 @@ impl Alert {
     /// What it counts for in a size limit.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        labels_bytes(&self.labels) + labels_bytes(&self.annotations) + self.generator_url.len() + 128
+        self.labels.bytes() + self.annotations.bytes() + self.generator_url.len() + 128
     }
 
     /// Returns what is stored when `new` arrives while `self` is stored. Alerts whose time ranges overlap are merged.
@@ -142,9 +144,9 @@ impl Alert {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PostedAlert {
     /// The labels. Those with an empty value are dropped.
-    pub labels: BTreeMap<String, String>,
+    pub labels: LabelSet,
     /// The annotations.
-    pub annotations: BTreeMap<String, String>,
+    pub annotations: LabelSet,
     /// The link to its source.
     pub generator_url: String,
     /// When it started firing.
@@ -180,7 +182,7 @@ impl PostedAlert {
     /// What it counts for in a size limit.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        labels_bytes(&self.labels) + labels_bytes(&self.annotations) + self.generator_url.len() + 128
+        self.labels.bytes() + self.annotations.bytes() + self.generator_url.len() + 128
     }
 
     /// Fills in the missing times and validates the alert.
@@ -188,14 +190,14 @@ impl PostedAlert {
     /// # Errors
     /// See [`AlertError`].
     pub fn complete(mut self, now_ms: Timestamp, resolve_timeout_ms: i64) -> Result<Alert, AlertError> {
-        self.labels.retain(|_, value| !value.is_empty());
+        self.labels = self.labels.without_empty();
         let starts_at_ms = self.starts_at_ms.or(self.ends_at_ms).unwrap_or(now_ms);
         let ends_at_ms = self.ends_at_ms.unwrap_or(now_ms.saturating_add(resolve_timeout_ms));
         let faults = [
             (ends_at_ms < starts_at_ms, AlertError::EndsBeforeStart),
             (self.labels.is_empty(), AlertError::NoLabels),
-            (self.labels.contains_key(""), AlertError::EmptyLabelName),
-            (self.annotations.contains_key(""), AlertError::EmptyAnnotationName),
+            (self.labels.get("").is_some(), AlertError::EmptyLabelName),
+            (self.annotations.get("").is_some(), AlertError::EmptyAnnotationName),
             (self.bytes() > ALERT_BYTES_MAX, AlertError::TooLarge { bytes: self.bytes() }),
         ];
         if let Some((_, error)) = faults.into_iter().find(|(applies, _)| *applies) {
@@ -203,6 +205,6 @@ impl PostedAlert {
         }
         let expiry = if self.ends_at_ms.is_some() { Expiry::Client } else { Expiry::Timeout };
         let Self { labels, annotations, generator_url, .. } = self;
-        Ok(Alert { labels: labels.into(), annotations: annotations.into(), generator_url, starts_at_ms, ends_at_ms, expiry })
+        Ok(Alert { labels, annotations, generator_url: generator_url.into(), starts_at_ms, ends_at_ms, expiry })
     }
 }

@@ -12,7 +12,7 @@ pub use delivery::name as integration_name;
 use super::alert::Fingerprint;
 use super::config::Config;
 use super::history::{GroupName, Kind, Subject};
-use super::limits::{GROUPS_MAX, SUBSCRIPTIONS_MAX};
+use super::limits::{DELIVERING_GROUPS_MAX, GROUPS_MAX, SUBSCRIPTIONS_MAX};
 use super::log::Mark;
 use super::mute::Muter;
 use super::route::{self, GroupId};
@@ -78,6 +78,8 @@ pub struct Dispatcher {
     /// The integrations that have a delivery in progress, by group and name.
     busy: BTreeMap<GroupId, BTreeSet<String>>,
     finished: BTreeSet<GroupId>,
+    /// The groups whose flush waits because their receiver has too many deliveries, each with the time since when.
+    queued: BTreeMap<GroupId, Timestamp>,
     /// The late alerts that are not routed yet.
     unannounced: BTreeSet<Fingerprint>,
     /// When the next firing alert times out, or the next late one is announced.
@@ -101,6 +103,7 @@ impl Dispatcher {
             timers: BTreeSet::new(),
             busy: BTreeMap::new(),
             finished: BTreeSet::new(),
+            queued: BTreeMap::new(),
             unannounced: BTreeSet::new(),
             next_end_ms: Timestamp::MAX,
             next_maintenance_ms: now_ms + MAINTENANCE_INTERVAL_MS,
@@ -151,14 +154,40 @@ impl Dispatcher {
             self.timers.pop_first();
             visited.insert(id);
         }
-        for id in visited {
-            self.visit(id, state, now_ms, &mut plan, &mut garbage);
-        }
+        self.visit_in_turn(visited, state, now_ms, &mut plan, &mut garbage);
         if !garbage.alerts.is_empty() || !garbage.groups.is_empty() || is_maintenance && state.has_expired(now_ms) {
             let mark = Mark { time_ms: now_ms, revision: self.revision };
             plan.collect = Some(Command::Collect { alerts: garbage.alerts, mark, groups: garbage.groups });
         }
         plan
+    }
+
+    /// Visits the groups that are `due` or queued, from the one that has waited longest. Queues those whose receiver has too many deliveries.
+    fn visit_in_turn(&mut self, due: BTreeSet<GroupId>, state: &State, now_ms: Timestamp, plan: &mut Plan, garbage: &mut Garbage) {
+        let mut waiting = std::mem::take(&mut self.queued);
+        for id in due {
+            waiting.entry(id).or_insert(now_ms);
+        }
+        let mut waiting = Vec::from_iter(waiting);
+        waiting.sort_by_key(|(_, since_ms)| *since_ms);
+        let mut delivering = BTreeMap::<Option<usize>, usize>::new();
+        for id in self.busy.keys() {
+            *delivering.entry(self.receiver_of(*id)).or_default() += 1;
+        }
+        for (id, since_ms) in waiting {
+            let groups = delivering.entry(self.receiver_of(id)).or_default();
+            let was_busy = self.busy.contains_key(&id);
+            if !was_busy && *groups >= DELIVERING_GROUPS_MAX {
+                self.queued.insert(id, since_ms);
+                continue;
+            }
+            self.visit(id, state, now_ms, plan, garbage);
+            *groups += usize::from(!was_busy && self.busy.contains_key(&id));
+        }
+    }
+
+    fn receiver_of(&self, id: GroupId) -> Option<usize> {
+        self.groups.get(&id).map(|group| self.config.routes[group.route()].settings.receiver)
     }
 
     fn observe(&mut self, state: &State, now_ms: Timestamp, plan: &mut Plan) {

@@ -1,13 +1,16 @@
 //! The history of alerts, silences and notifications.
 
 use super::Shared;
-use super::alert::{Fingerprint, LabelSet, labels_bytes};
+use super::alert::{Fingerprint, LabelSet};
 use super::limits::{HISTORY_BYTES_MAX, HISTORY_EVENTS_MAX, HISTORY_RETENTION_MS};
 use super::log::AlertSet;
 use super::route::GroupId;
 use model::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
+
+/// The memory of an event beyond what [`Event::bytes`] counts.
+const EVENT_OVERHEAD_BYTES: usize = 96;
 
 /// What an event records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,7 +64,7 @@ impl GroupName {
     /// What it counts for in a size limit.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.receiver.len() + labels_bytes(&self.labels) + 32
+        self.receiver.len() + self.labels.bytes() + 32
     }
 }
 
@@ -111,7 +114,7 @@ impl Subject {
     #[must_use]
     pub fn bytes(&self) -> usize {
         match self {
-            Self::Alert(labels) => labels_bytes(labels),
+            Self::Alert(labels) => labels.bytes(),
             Self::Silence(id) => id.len(),
             Self::Alerts { group, alerts } => group.bytes() + alerts.len() * Fingerprint::BYTES,
             Self::Notification { group, firing, resolved, .. } => group.bytes() + (firing.len() + resolved.len()) * Fingerprint::BYTES,
@@ -170,6 +173,45 @@ impl History {
         self.bytes += event.bytes();
         self.events.make_mut().push_back(event.into());
         self.trim(self.expiry_ms(time_ms));
+    }
+
+    /// Estimates its memory.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        self.bytes + self.events.len() * EVENT_OVERHEAD_BYTES
+    }
+
+    /// Returns the sequence number from which the events take at most `bytes_max` of memory. O(earlier events).
+    #[must_use]
+    pub fn first_within(&self, bytes_max: usize) -> u64 {
+        let mut bytes = self.memory_bytes();
+        for event in self.events.iter() {
+            if bytes <= bytes_max {
+                return event.sequence;
+            }
+            bytes = bytes.saturating_sub(event.bytes() + EVENT_OVERHEAD_BYTES);
+        }
+        self.last_sequence + 1
+    }
+
+    pub(super) fn remove_before(&mut self, sequence: u64) {
+        let events = self.events.make_mut();
+        while let Some(oldest) = events.pop_front_if(|oldest| oldest.sequence < sequence) {
+            self.bytes = self.bytes.saturating_sub(oldest.bytes());
+        }
+        events.shrink_to_fit();
+    }
+
+    pub(super) fn change_labels(&mut self, mut change: impl FnMut(&mut LabelSet)) {
+        for event in self.events.make_mut() {
+            match &mut event.make_mut().subject {
+                Subject::Alert(labels) => change(labels),
+                Subject::Alerts { group, .. } | Subject::Notification { group, .. } | Subject::Attempt { group, .. } => {
+                    change(&mut group.labels);
+                }
+                Subject::Silence(_) => {}
+            }
+        }
     }
 
     /// The time by which a command at `now_ms` removes what is old.

@@ -20,10 +20,10 @@ pub struct InhibitRule {
 }
 
 impl InhibitRule {
-    fn key(&self, labels: &BTreeMap<String, String>) -> u128 {
+    fn key(&self, labels: &LabelSet) -> u128 {
         let mut hash = Xxh3::new();
         for name in &self.equal {
-            hash.update(labels.get(name).map_or("", String::as_str).as_bytes());
+            hash.update(labels[name].as_bytes());
             hash.update(&[0xff]);
         }
         hash.digest128()
@@ -76,11 +76,11 @@ impl Inhibitor {
     pub fn inhibitor_of<'a>(
         &self,
         rules: &'a [InhibitRule],
-        labels: &BTreeMap<String, String>,
+        labels: &LabelSet,
         now_ms: Timestamp,
     ) -> Option<(&'a InhibitRule, Fingerprint)> {
         let own = (!self.aliases.is_empty()).then(|| Fingerprint::of(labels));
-        let find = |labels: &BTreeMap<String, String>| {
+        let find = |labels: &LabelSet| {
             let is_target =
                 |(rule, by_key): &(&InhibitRule, &BTreeMap<u128, Sources>)| !by_key.is_empty() && all_match(&rule.target, labels);
             rules.iter().zip(&self.sources).filter(is_target).find_map(|(rule, by_key)| {
@@ -89,6 +89,6 @@ impl Inhibitor {
                 (ends_at_ms > now_ms && Some(source) != own).then_some((rule, source))
             })
         };
-        find(labels).or_else(|| self.aliases.get(&own?).and_then(|alias| find(alias)))
+        find(labels).or_else(|| self.aliases.get(&own?).and_then(find))
     }
 }

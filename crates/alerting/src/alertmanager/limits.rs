@@ -2,6 +2,9 @@
 
 const HOUR_MS: i64 = 3_600_000;
 
+/// How errors name the memory that the alerts of all workspaces share.
+pub const POOL_NAME: &str = "the memory for alerts, which follows --storage.memory and --query.memory of the smallest node";
+
 /// Stored alerts. Alerts from rules may use twice as much, so that posted alerts cannot displace them.
 pub const ALERTS_MAX: usize = 50_000;
 /// Total size of the stored alerts. Alerts from rules may use twice as much.
@@ -17,6 +20,9 @@ pub const TOMBSTONE_RETENTION_MS: i64 = 20 * 60_000;
 pub const GROUPS_MAX: usize = 50_000;
 /// Pairs of an alert and an integration that is notified about it.
 pub const SUBSCRIPTIONS_MAX: usize = 1_000_000;
+
+/// Groups of one receiver that have a delivery in progress. The flushes of further groups wait for their turn.
+pub const DELIVERING_GROUPS_MAX: usize = 2048;
 
 /// Silences, including expired ones. The oldest expired silence is removed to store a new one.
 pub const SILENCES_MAX: usize = 5_000;

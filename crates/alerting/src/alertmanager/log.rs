@@ -103,8 +103,8 @@ pub struct Log {
 pub struct GroupRecord {
     /// The time of the first flush. The others follow at multiples of `group_interval`.
     pub first_flush_ms: Timestamp,
-    /// The logs by the name of the integration, such as `webhook[0]`.
-    pub logs: BTreeMap<String, Log>,
+    /// The logs by the name of the integration, such as `webhook[0]`. They are boxed, because a map allocates room for eleven.
+    pub logs: BTreeMap<String, Box<Log>>,
 }
 
 /// Decides whether a flush notifies an integration. A notification from before `repeat_before_ms` is repeated.

@@ -6,11 +6,11 @@
 mod classic;
 mod utf8;
 
+use crate::LabelSet;
 use model::labels::quote;
 use model::regex::RegexError;
 use model::{MatchOp, Matcher};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// Why a text is not a matcher.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -119,8 +119,8 @@ pub fn compile(specs: &[MatcherSpec]) -> Result<Vec<Matcher>, RegexError> {
 
 /// Whether the labels satisfy every matcher. A missing label has the empty value.
 #[must_use]
-pub fn all_match(matchers: &[Matcher], labels: &BTreeMap<String, String>) -> bool {
-    matchers.iter().all(|matcher| matcher.matches(labels.get(&matcher.name).map_or("", String::as_str)))
+pub fn all_match(matchers: &[Matcher], labels: &LabelSet) -> bool {
+    matchers.iter().all(|matcher| matcher.matches(&labels[&matcher.name]))
 }
 
 /// Formats matchers as Alertmanager does in route keys: `{a="1",b=~"2"}`.

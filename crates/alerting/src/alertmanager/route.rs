@@ -4,7 +4,7 @@ use super::Shared;
 use super::alert::{Fingerprint, LabelSet, format_labels};
 use super::matchers::all_match;
 use model::{Matcher, Timestamp};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Identifies a notification group. It stays the same when other routes are added or removed.
@@ -76,8 +76,7 @@ impl Route {
     #[must_use]
     pub fn group_labels(&self, labels: &LabelSet) -> LabelSet {
         let GroupBy::Labels(names) = &self.settings.group_by else { return labels.clone() };
-        let kept = labels.iter().filter(|(name, _)| names.contains(*name));
-        kept.map(|(name, value)| (name.clone(), value.clone())).collect::<BTreeMap<_, _>>().into()
+        LabelSet::from_pairs(labels.iter().filter(|(name, _)| names.contains(*name)))
     }
 
     /// Returns the ID of the group that has these labels.
@@ -114,7 +113,7 @@ impl Route {
 
 /// Returns the indexes of the routes that take an alert. `routes[0]` is the root.
 #[must_use]
-pub fn matching(routes: &[Route], labels: &BTreeMap<String, String>) -> Vec<usize> {
+pub fn matching(routes: &[Route], labels: &LabelSet) -> Vec<usize> {
     let mut found = Vec::new();
     descend(routes, 0, labels, &mut found);
     for &top in routes[0].added.iter().filter(|top| all_match(&routes[**top].matchers, labels)) {
@@ -124,7 +123,7 @@ pub fn matching(routes: &[Route], labels: &BTreeMap<String, String>) -> Vec<usiz
 }
 
 /// The YAML reader bounds the depth of the recursion.
-fn descend(routes: &[Route], index: usize, labels: &BTreeMap<String, String>, found: &mut Vec<usize>) {
+fn descend(routes: &[Route], index: usize, labels: &LabelSet, found: &mut Vec<usize>) {
     let before = found.len();
     for &child in routes[index].children.iter().filter(|child| all_match(&routes[**child].matchers, labels)) {
         descend(routes, child, labels, found);

@@ -1,9 +1,9 @@
 //! Silences, and the index that finds those of an alert.
 
 use super::Shared;
-use super::alert::labels_bytes;
+use super::alert::{LabelSet, labels_bytes};
 use super::limits::{
-    LARGE_SILENCE_BYTES, LARGE_SILENCE_MEMORY_BYTES, SILENCE_BYTES_MAX, SILENCE_REGEX_BYTES_MAX, SILENCE_REGEX_BYTES_PER_BYTE,
+    LARGE_SILENCE_BYTES, LARGE_SILENCE_MEMORY_BYTES, POOL_NAME, SILENCE_BYTES_MAX, SILENCE_REGEX_BYTES_MAX, SILENCE_REGEX_BYTES_PER_BYTE,
     SILENCES_MAX, SILENCES_MEMORY_BYTES_MAX,
 };
 use super::matchers::{self, MatcherSpec, all_match};
@@ -11,6 +11,12 @@ use model::{MatchOp, Matcher, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// The records of a silence in the state and in the indexes, and those of each of its matchers and annotations.
+const SILENCE_OVERHEAD_BYTES: usize = 1024;
+const PAIR_OVERHEAD_BYTES: usize = 256;
+/// The dispatcher and the readers each compile the regular expressions.
+const COMPILED_COPIES: usize = 2;
 
 /// The silences of a workspace by ID.
 pub type Silences = BTreeMap<String, Shared<Silence>>;
@@ -88,6 +94,9 @@ pub enum SilenceError {
     /// It is large, and the silences of the workspace take too much memory.
     #[error("the silences of the workspace would exceed {SILENCES_MEMORY_BYTES_MAX} bytes of memory; expire some, or write a shorter one")]
     NoMemory,
+    /// The silences of the workspace have used their part of the memory for alerts. Returned from feature level 12 on.
+    #[error("the silences of the workspace have used their share of {POOL_NAME}; expire some")]
+    PoolFull,
 }
 
 impl Silence {
@@ -144,10 +153,22 @@ impl Silence {
         if is_selective { Ok(()) } else { Err(SilenceError::MatchesEverything) }
     }
 
+    /// The memory that it takes while it is stored, without its compiled regular expressions.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        self.bytes() + SILENCE_OVERHEAD_BYTES + (self.matchers.len() + self.annotations.len()) * PAIR_OVERHEAD_BYTES
+    }
+
+    /// The memory that its regular expressions take on the leader. Compiles them.
+    #[must_use]
+    pub fn compiled_bytes(&self) -> usize {
+        COMPILED_COPIES * matchers::compile(&self.matchers).unwrap_or_default().iter().map(regex_cost).sum::<usize>()
+    }
+
     /// Returns the memory that a valid silence takes, if it is a large one. Compiles its regular expressions.
     #[must_use]
     pub fn memory_if_large(&self) -> Option<usize> {
-        let memory = self.bytes() + matchers::compile(&self.matchers).unwrap_or_default().iter().map(regex_cost).sum::<usize>();
+        let memory = self.bytes() + self.compiled_bytes() / COMPILED_COPIES;
         (self.bytes() > LARGE_SILENCE_BYTES || memory > LARGE_SILENCE_MEMORY_BYTES).then_some(memory)
     }
 
@@ -209,6 +230,13 @@ impl Silencer {
         index
     }
 
+    /// The sum of [`Silence::compiled_bytes`] of the indexed silences that have not expired.
+    #[must_use]
+    pub fn compiled_bytes(&self, now_ms: Timestamp) -> usize {
+        let current = self.compiled.iter().filter(|known| known.silence.state(now_ms) != SilenceState::Expired);
+        COMPILED_COPIES * current.flat_map(|known| known.matchers.iter()).map(regex_cost).sum::<usize>()
+    }
+
     /// Checks that a large silence that takes `memory` bytes fits beside the indexed `silences`, apart from the one that it replaces.
     ///
     /// # Errors
@@ -221,7 +249,7 @@ impl Silencer {
     }
 
     /// Returns the IDs of the active silences that match the labels.
-    pub fn silences_of<'a>(&'a self, labels: &'a BTreeMap<String, String>, now_ms: Timestamp) -> impl Iterator<Item = &'a str> {
+    pub fn silences_of<'a>(&'a self, labels: &'a LabelSet, now_ms: Timestamp) -> impl Iterator<Item = &'a str> {
         let indexed = labels.iter().filter_map(|(name, value)| self.by_label.get(name)?.get(value)).flatten();
         let candidates = indexed.chain(&self.without_equality).map(|at| &self.compiled[*at]);
         candidates

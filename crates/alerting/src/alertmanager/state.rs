@@ -4,9 +4,12 @@
 
 mod alerts;
 mod external_labels;
+mod memory;
 mod notifications;
 mod silences;
 mod step_back;
+
+pub use memory::StateMemory;
 
 use super::Shared;
 use super::alert::{Alert, Fingerprint, LabelSet};
@@ -15,6 +18,7 @@ use super::limits::{SILENCE_RETENTION_MS, TOMBSTONE_RETENTION_MS};
 use super::log::{GroupRecord, Mark, Notification};
 use super::route::GroupId;
 use super::silence::{Silence, SilenceError, Silences};
+use memory::AlertTotals;
 use model::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -54,7 +58,7 @@ impl StoredAlert {
 
 /// The state. Cloning it takes constant time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(remote = "Self", deny_unknown_fields)]
 pub struct State {
     alerts: Shared<BTreeMap<Fingerprint, Shared<StoredAlert>>>,
     alerts_bytes: usize,
@@ -70,6 +74,9 @@ pub struct State {
     /// What is added to the alerts of the workspace's rules. `None` until a leader sets it, from feature level 9 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     external_labels: Option<LabelSet>,
+    /// Derived from `alerts`.
+    #[serde(skip)]
+    totals: AlertTotals,
 }
 
 /// A later end time for an alert that has not changed since `revision`.
@@ -183,6 +190,8 @@ pub enum Command {
     Record(Vec<Attempt>),
     /// Adds events to the history.
     Note(Vec<Note>),
+    /// Removes the events before this sequence number. Written from feature level 12 on.
+    TrimHistory(u64),
     /// Removes what is no longer needed, including silences and events past their retention.
     Collect {
         /// Alerts that are removed if they were resolved at `mark`.
@@ -263,6 +272,7 @@ impl State {
             Command::CloseAlerts(alerts) => alerts.into_iter().for_each(|fingerprint| self.close(now_ms, fingerprint)),
             Command::Record(attempts) => attempts.into_iter().for_each(|attempt| self.record(now_ms, attempt)),
             Command::Note(notes) => notes.into_iter().for_each(|note| self.note(now_ms, note)),
+            Command::TrimHistory(sequence) => self.history.remove_before(sequence),
             Command::Collect { alerts, mark, groups } => {
                 alerts.into_iter().for_each(|fingerprint| self.remove_alert(now_ms, fingerprint, mark));
                 for group in groups {

@@ -28,7 +28,7 @@ fn labels(text: &str) -> LabelSet {
 }
 
 fn alert(text: &str, now_ms: i64, ends_at_ms: Option<i64>) -> Alert {
-    let posted = PostedAlert { labels: (*labels(text)).clone(), starts_at_ms: Some(now_ms), ends_at_ms, ..PostedAlert::default() };
+    let posted = PostedAlert { labels: labels(text), starts_at_ms: Some(now_ms), ends_at_ms, ..PostedAlert::default() };
     posted.complete(now_ms, 5 * MINUTE).unwrap()
 }
 

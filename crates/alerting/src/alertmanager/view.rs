@@ -39,6 +39,15 @@ pub struct AlertView {
     pub groups: Vec<(GroupName, Vec<String>)>,
 }
 
+impl AlertView {
+    /// What it counts for in a page.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        let groups = self.groups.iter().map(|(group, intervals)| group.bytes() + intervals.iter().map(String::len).sum::<usize>());
+        self.alert.bytes() + groups.sum::<usize>() + self.silenced_by.iter().map(String::len).sum::<usize>()
+    }
+}
+
 /// A part of a list that is sorted by key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Page<T> {
@@ -82,11 +91,7 @@ impl View<'_> {
         let filter = matchers::compile(filter)?;
         let following = self.state.alerts().range((after.map_or(Unbounded, Excluded), Unbounded));
         let selected = following.filter(|(_, stored)| !stored.alert.is_resolved(self.now_ms) && all_match(&filter, &stored.alert.labels));
-        let size = |view: &AlertView| {
-            let groups = view.groups.iter().map(|(group, intervals)| group.bytes() + intervals.iter().map(String::len).sum::<usize>());
-            view.alert.bytes() + groups.sum::<usize>() + view.silenced_by.iter().map(String::len).sum::<usize>()
-        };
-        Ok(Page::fill(selected.map(|(fingerprint, stored)| self.alert(*fingerprint, stored)), size))
+        Ok(Page::fill(selected.map(|(fingerprint, stored)| self.alert(*fingerprint, stored)), AlertView::bytes))
     }
 
     fn alert(&self, fingerprint: Fingerprint, stored: &StoredAlert) -> AlertView {

@@ -45,6 +45,17 @@ pub struct HttpMessage {
     pub aws: Option<Box<AwsSigning>>,
 }
 
+impl Message {
+    /// Estimates the memory that sending it takes: its bodies, and their copies in the client.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        2 * match &self.content {
+            Content::Http(http) => http.requests.iter().map(|request| request.body.expose().len()).sum::<usize>(),
+            Content::Mail(mail) => mail.text.iter().chain(&mail.html).map(String::len).sum::<usize>(),
+        }
+    }
+}
+
 impl Content {
     /// Creates a message of one request.
     #[must_use]

@@ -38,7 +38,7 @@ fn pairs(pairs: &[(&str, &str)]) -> KeyValues {
 }
 
 fn alert(labels: &[(&str, &str)]) -> Alert {
-    Alert { labels: pairs(labels), generator_url: "http://source/".to_owned(), ..Alert::default() }
+    Alert { labels: pairs(labels).into(), generator_url: "http://source/".to_owned(), ..Alert::default() }
 }
 
 fn message(kind: &str, settings: &str, alerts: Vec<Alert>, receiver_data: &KeyValues) -> Result<Message, RenderError> {

@@ -1,11 +1,12 @@
 //! The labels and annotations of alerts.
 
-use super::{ALERT_NAME, EvalError, Evaluation, Rule, RuleKind, Sample, SampleValue};
+use super::{ALERT_NAME, AlertLoad, EvalError, Evaluation, Omissions, Rule, RuleKind, RuleState, Sample, SampleValue, Scope, Treatment};
+use crate::LabelSet;
 use crate::template::{Environment, Error, Functions, Limits, ParseError, Queries, Template, Value};
 use model::Labels;
 use model::labels::METRIC_NAME;
 use std::cell::LazyCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 /// Bytes of labels and annotations that a rule may add to its result in one evaluation.
 pub(super) const ADDED_BYTES_MAX: usize = 128 << 20;
@@ -69,8 +70,15 @@ impl Rule {
 /// A sample with the templates of its rule expanded.
 pub(super) struct Expanded {
     pub(super) labels: Labels,
-    pub(super) annotations: BTreeMap<String, String>,
+    pub(super) annotations: LabelSet,
     pub(super) value_bits: u64,
+}
+
+/// A sample with the labels of its alert.
+struct Labelled<'r> {
+    sample: &'r Sample,
+    key: u64,
+    labels: Labels,
 }
 
 /// Expands the templates of one evaluation.
@@ -81,42 +89,109 @@ pub(super) struct Expander<'a> {
     steps_left: u64,
     bytes: usize,
     pub(super) failures: u64,
+    pub(super) omissions: Omissions,
+    /// The results that have no alert and get none, because their treatment is [`Treatment::Leave`].
+    pub(super) left: usize,
 }
 
 impl<'a> Expander<'a> {
     pub(super) fn new(rule: &'a Rule, evaluation: &'a Evaluation<'a>) -> Self {
-        Self { rule, evaluation, queries: Queries::new(evaluation.query), steps_left: 0, bytes: 0, failures: 0 }
+        Self {
+            rule,
+            evaluation,
+            queries: Queries::new(evaluation.query),
+            steps_left: 0,
+            bytes: 0,
+            failures: 0,
+            omissions: Omissions::default(),
+            left: 0,
+        }
     }
 
-    /// Returns the alerts of a query's result by key.
+    /// Returns the alerts of a query's result by key: those that `state` has, and as many others as fit.
     ///
     /// Labels identify an alert and decide its route. They are expanded first and have their own limits, so that no annotation can
     /// make them fail.
-    pub(super) fn expand_all(&mut self, result: &[Sample]) -> Result<BTreeMap<u64, Expanded>, EvalError> {
-        let (rule, evaluation) = (self.rule, self.evaluation);
-        let label_texts: BTreeMap<_, _> = rule.group_labels.texts().chain(rule.labels.texts()).collect();
-        let external_labels = LazyCell::new(|| Value::labels(evaluation.external_labels));
-        let data_of = |sample: &Sample| Value::alert_data(sample, &external_labels, evaluation.external_url);
+    pub(super) fn expand_all(
+        &mut self,
+        result: &[Sample],
+        state: &RuleState,
+        scope: &Scope<'_>,
+    ) -> Result<BTreeMap<u64, Expanded>, EvalError> {
+        let Evaluation { external_labels, external_url, .. } = *self.evaluation;
+        let external_labels = LazyCell::new(|| Value::labels(external_labels));
+        let data_of = |sample: &Sample| Value::alert_data(sample, &external_labels, external_url);
+        let mut labelled = self.expand_labels(result, state, scope, &data_of)?;
         self.renew_limits(result.len());
-        let mut label_sets = Vec::with_capacity(result.len());
-        for sample in result {
-            let added = self.expand_each(label_texts.iter().map(|(name, text)| (*name, *text)), || data_of(sample))?;
-            let kept = sample.labels.iter().filter(|(name, _)| *name != METRIC_NAME);
-            let added = added.iter().map(|(name, value)| (*name, value.as_str()));
-            label_sets.push(super::merge_labels(kept.chain(added).chain([(ALERT_NAME, rule.name.as_str())])));
-            self.count(rule.name.len())?;
-        }
-        self.renew_limits(result.len());
+        // The annotations of stored alerts get the room first.
+        labelled.sort_by_key(|alert| state.get(alert.key).is_none());
+        let rule = self.rule;
+        let mut room = scope.load_max - state.load();
         let mut alerts = BTreeMap::new();
-        for (sample, labels) in result.iter().zip(label_sets) {
-            let annotations = self.expand_each(rule.annotations.texts(), || data_of(sample))?;
-            let annotations = annotations.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
-            let value_bits = if let SampleValue::Float(value) = sample.value { value.to_bits() } else { 0 };
-            if alerts.insert(super::group::hash(&labels), Expanded { labels, annotations, value_bits }).is_some() {
-                return Err(EvalError::DuplicateAlerts);
+        for Labelled { sample, key, labels } in labelled {
+            let counted_bytes = self.bytes;
+            let texts = self.expand_each(rule.annotations.texts(), || data_of(sample))?;
+            let mut annotations = LabelSet::from_pairs(texts.iter().map(|(name, value)| (*name, value.as_str())));
+            let load = AlertLoad::of(&labels, &annotations);
+            match state.get(key) {
+                Some(stored) if stored.annotations == annotations => annotations = stored.annotations.clone(),
+                Some(stored) if !self.omissions.take(&mut room, load - stored.load()) => {
+                    self.bytes = counted_bytes;
+                    self.omissions.annotations += 1;
+                    annotations = stored.annotations.clone();
+                }
+                None if !self.omissions.take(&mut room, load) => {
+                    self.bytes = counted_bytes;
+                    self.omissions.alerts += 1;
+                    continue;
+                }
+                _ => {}
             }
+            let value_bits = if let SampleValue::Float(value) = sample.value { value.to_bits() } else { 0 };
+            alerts.insert(key, Expanded { labels, annotations, value_bits });
         }
         Ok(alerts)
+    }
+
+    /// Leaves out the new alerts that do not fit even without their annotations. Of those, only the key takes memory.
+    fn expand_labels<'r>(
+        &mut self,
+        result: &'r [Sample],
+        state: &RuleState,
+        scope: &Scope<'_>,
+        data_of: &dyn Fn(&Sample) -> Value,
+    ) -> Result<Vec<Labelled<'r>>, EvalError> {
+        let rule = self.rule;
+        let texts: BTreeMap<_, _> = rule.group_labels.texts().chain(rule.labels.texts()).collect();
+        let no_annotations = LabelSet::default();
+        let mut room = scope.load_max - state.load();
+        let mut keys = HashSet::with_capacity(result.len());
+        let mut labelled = Vec::new();
+        self.renew_limits(result.len());
+        for sample in result {
+            let counted_bytes = self.bytes;
+            let added = self.expand_each(texts.iter().map(|(name, text)| (*name, *text)), || data_of(sample))?;
+            let kept = sample.labels.iter().filter(|(name, _)| *name != METRIC_NAME);
+            let added = added.iter().map(|(name, value)| (*name, value.as_str()));
+            let labels = super::merge_labels(kept.chain(added).chain([(ALERT_NAME, rule.name.as_str())]));
+            self.count(rule.name.len())?;
+            let key = super::group::hash(&labels);
+            if !keys.insert(key) {
+                return Err(EvalError::DuplicateAlerts);
+            }
+            if let Some(stored) = state.get(key) {
+                labelled.push(Labelled { sample, key, labels: stored.labels.clone() });
+            } else if (scope.treatment_of)(&labels) == Treatment::Leave {
+                self.bytes = counted_bytes;
+                self.left += 1;
+            } else if self.omissions.take(&mut room, AlertLoad::of(&labels, &no_annotations)) {
+                labelled.push(Labelled { sample, key, labels });
+            } else {
+                self.bytes = counted_bytes;
+                self.omissions.alerts += 1;
+            }
+        }
+        Ok(labelled)
     }
 
     fn renew_limits(&mut self, alerts: usize) {

@@ -1,9 +1,12 @@
 //! The alerts of one rule, and the changes that replicate them. The JSON form of these types is stored.
 
-use super::LateNotice;
+use super::{AlertLoad, LateNotice};
+use crate::LabelSet;
+use crate::alertmanager::Shared;
 use model::Labels;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The state of an alert. The state of a rule is the greatest of its alerts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -70,8 +73,8 @@ pub struct Alert {
     #[serde(serialize_with = "serialize_labels", deserialize_with = "deserialize_labels")]
     pub labels: Labels,
     /// Its expanded annotations.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub annotations: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "LabelSet::is_empty")]
+    pub annotations: LabelSet,
     /// The bits of the query's value; those of 0 for a histogram.
     pub value_bits: u64,
     /// When it changed its state.
@@ -89,6 +92,12 @@ impl Alert {
     #[must_use]
     pub fn state(&self) -> AlertState {
         self.lifecycle.state()
+    }
+
+    /// Returns what it takes.
+    #[must_use]
+    pub fn load(&self) -> AlertLoad {
+        AlertLoad::of(&self.labels, &self.annotations)
     }
 
     /// Returns the query's value.
@@ -125,7 +134,7 @@ pub enum Change {
         /// See [`Alert::key`].
         key: u64,
         /// The new annotations.
-        annotations: BTreeMap<String, String>,
+        annotations: LabelSet,
     },
     /// The value of an alert changed. No later evaluation depends on it, so it need not be replicated.
     Value {
@@ -155,13 +164,48 @@ pub struct Transition {
 /// The pending, firing and recently resolved alerts of one rule. Serializes as a list of alerts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleState {
-    pub(super) alerts: BTreeMap<u64, Alert>,
+    /// Copies of the state share the alerts that have not changed.
+    alerts: BTreeMap<u64, Arc<Alert>>,
+    load: AlertLoad,
 }
 
 impl RuleState {
     /// Returns all alerts, including resolved ones, in the order of their keys.
     pub fn alerts(&self) -> impl Iterator<Item = &Alert> {
-        self.alerts.values()
+        self.alerts.values().map(Arc::as_ref)
+    }
+
+    /// Returns the alerts from the key `first` on, including resolved ones, with their keys.
+    pub fn alerts_from(&self, first: u64) -> impl Iterator<Item = (u64, &Alert)> {
+        self.alerts.range(first..).map(|(key, alert)| (*key, &**alert))
+    }
+
+    /// Returns what all alerts take, including resolved ones.
+    #[must_use]
+    pub fn load(&self) -> AlertLoad {
+        self.load
+    }
+
+    /// Returns what the alert that `change` concerns takes before and after the change. Both are 0 if the change cannot affect that.
+    #[must_use]
+    pub fn load_around(&self, change: &Change) -> [AlertLoad; 2] {
+        let stored = |key| self.get(key).map(Alert::load).unwrap_or_default();
+        match change {
+            Change::Put(alert) => [stored(alert.key()), alert.load()],
+            Change::Annotations { key, annotations } => {
+                [stored(*key), self.get(*key).map(|alert| AlertLoad::of(&alert.labels, annotations)).unwrap_or_default()]
+            }
+            Change::Remove { key } => [stored(*key), AlertLoad::default()],
+            Change::Lifecycle { .. } | Change::Value { .. } => [AlertLoad::default(); 2],
+        }
+    }
+
+    /// Returns by how much the changes of one evaluation increase the load.
+    #[must_use]
+    pub fn growth(&self, changes: &[Change]) -> AlertLoad {
+        let add = |[freed, added]: [AlertLoad; 2], [before, after]: [AlertLoad; 2]| [freed + before, added + after];
+        let [freed, added] = changes.iter().map(|change| self.load_around(change)).fold(Default::default(), add);
+        added - freed
     }
 
     /// Returns the pending and firing alerts.
@@ -172,7 +216,7 @@ impl RuleState {
     /// Returns the alert with a key.
     #[must_use]
     pub fn get(&self, key: u64) -> Option<&Alert> {
-        self.alerts.get(&key)
+        self.alerts.get(&key).map(Arc::as_ref)
     }
 
     /// Returns the alert with these labels.
@@ -207,7 +251,7 @@ impl RuleState {
 
     /// Moves the times of alerts that are after `now_ms` back to it, so that `for` and `keep_firing_for` can elapse.
     pub fn step_back(&mut self, now_ms: i64) {
-        for Alert { lifecycle, .. } in self.alerts.values_mut() {
+        for Alert { lifecycle, .. } in self.alerts.values_mut().map(Arc::make_mut) {
             let Lifecycle { active_at_ms, fired_at_ms, resolved_at_ms, keep_firing_since_ms, changed_ms, late } = lifecycle;
             *changed_ms = changed_ms.filter(|changed_ms| *changed_ms <= now_ms);
             *late = late.filter(|late| late.announced_ms <= now_ms);
@@ -219,24 +263,26 @@ impl RuleState {
     /// Applies a change, and returns the transition if it changed the state of an alert. A change to an unknown alert is ignored.
     pub fn apply(&mut self, change: Change) -> Option<Transition> {
         let transition = |from, to, alert: &Alert| (from != to).then(|| Transition { from, to, alert: alert.clone() });
+        let [before, after] = self.load_around(&change);
+        self.load = self.load - before + after;
         match change {
             Change::Put(alert) => {
                 let key = alert.key();
                 let result = transition(self.get(key).map_or(AlertState::Inactive, Alert::state), alert.state(), &alert);
-                self.alerts.insert(key, alert);
+                self.alerts.insert(key, Arc::new(alert));
                 result
             }
             Change::Lifecycle { key, lifecycle } => {
-                let alert = self.alerts.get_mut(&key)?;
+                let alert = Arc::make_mut(self.alerts.get_mut(&key)?);
                 let from = std::mem::replace(&mut alert.lifecycle, lifecycle).state();
                 transition(from, lifecycle.state(), alert)
             }
             Change::Annotations { key, annotations } => {
-                self.alerts.get_mut(&key)?.annotations = annotations;
+                Arc::make_mut(self.alerts.get_mut(&key)?).annotations = annotations;
                 None
             }
             Change::Value { key, value_bits } => {
-                self.alerts.get_mut(&key)?.value_bits = value_bits;
+                Arc::make_mut(self.alerts.get_mut(&key)?).value_bits = value_bits;
                 None
             }
             Change::Remove { key } => self.alerts.remove(&key).and_then(|alert| transition(alert.state(), AlertState::Inactive, &alert)),
@@ -252,6 +298,8 @@ impl Serialize for RuleState {
 
 impl<'de> Deserialize<'de> for RuleState {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Ok(Self { alerts: Vec::<Alert>::deserialize(deserializer)?.into_iter().map(|alert| (alert.key(), alert)).collect() })
+        let listed = Vec::<Shared<Alert>>::deserialize(deserializer)?;
+        let alerts: BTreeMap<u64, Arc<Alert>> = listed.iter().map(|alert| (alert.key(), Arc::clone(alert.as_arc()))).collect();
+        Ok(Self { load: alerts.values().map(|alert| alert.load()).sum(), alerts })
     }
 }

@@ -1,4 +1,5 @@
 mod files;
+mod room;
 mod scenarios;
 
 use super::*;

@@ -1,7 +1,10 @@
 //! The evaluation of an alerting rule.
 
 use super::expand::{Expanded, Expander};
-use super::{ALERTS, ALERTS_FOR_STATE, Alert, AlertState, Change, EvalError, Lifecycle, Query, Rule, RuleState, Sample, SampleValue};
+use super::{
+    ALERTS, ALERTS_FOR_STATE, Alert, AlertLoad, AlertState, Change, EvalError, Lifecycle, Omissions, Query, Rule, RuleState, Sample,
+    SampleValue,
+};
 use model::Labels;
 use model::labels::METRIC_NAME;
 use std::collections::BTreeMap;
@@ -42,6 +45,21 @@ pub enum Treatment {
     Leave,
 }
 
+/// Which alerts an evaluation may change or add.
+#[derive(Clone, Copy)]
+pub struct Scope<'a> {
+    /// Returns the treatment for the labels of an alert.
+    pub treatment_of: &'a dyn Fn(&Labels) -> Treatment,
+    /// The load up to which the alerts of the rule may grow. Alerts that exceed it already are evaluated as usual.
+    pub load_max: AlertLoad,
+}
+
+impl fmt::Debug for Scope<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Scope").field("load_max", &self.load_max).finish_non_exhaustive()
+    }
+}
+
 /// The result of evaluating an alerting rule.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
@@ -55,55 +73,53 @@ pub struct Outcome {
     pub error: Option<EvalError>,
     /// Labels and annotations whose value is the error of their template.
     pub template_failures: u64,
+    /// What did not fit into [`Scope::load_max`].
+    pub omissions: Omissions,
 }
 
 impl RuleState {
     /// Computes what the `result` of the rule's query changes. Takes time linear in the result and the state.
     #[must_use]
     pub fn evaluate(&self, rule: &Rule, result: &[Sample], evaluation: &Evaluation<'_>) -> Outcome {
-        self.evaluate_some(rule, result, evaluation, &|_| Treatment::Evaluate)
+        self.evaluate_some(rule, result, evaluation, &Scope { treatment_of: &|_| Treatment::Evaluate, load_max: AlertLoad::UNLIMITED })
     }
 
-    /// As [`Self::evaluate`], with a treatment for the labels of each alert.
+    /// As [`Self::evaluate`], within a scope. Results that get no alert still count for the limit of the group.
     #[must_use]
-    pub fn evaluate_some(
-        &self,
-        rule: &Rule,
-        result: &[Sample],
-        evaluation: &Evaluation<'_>,
-        treatment_of: &dyn Fn(&Labels) -> Treatment,
-    ) -> Outcome {
+    pub fn evaluate_some(&self, rule: &Rule, result: &[Sample], evaluation: &Evaluation<'_>, scope: &Scope<'_>) -> Outcome {
+        let treatment_of = scope.treatment_of;
         let mut expander = Expander::new(rule, evaluation);
-        let mut present = match expander.expand_all(result) {
+        let mut present = match expander.expand_all(result, self, scope) {
             Ok(present) => present,
             Err(error) => return Outcome { error: Some(error), ..Outcome::default() },
         };
-        let outcome = Outcome { template_failures: expander.failures, ..Outcome::default() };
-        let mut step = Step { rule, rule_labels: rule.labels(), time_ms: evaluation.time_ms, active: 0, outcome };
-        for (key, alert) in &self.alerts {
+        let outcome = Outcome { template_failures: expander.failures, omissions: expander.omissions, ..Outcome::default() };
+        let active = expander.left + expander.omissions.alerts as usize;
+        // Resolved alerts make room for those that were omitted.
+        let retention_ms = if expander.omissions.alerts > 0 { 0 } else { RESOLVED_RETENTION_MS };
+        let mut step = Step { rule, rule_labels: rule.labels(), time_ms: evaluation.time_ms, retention_ms, active, outcome };
+        for (key, alert) in self.alerts_from(0) {
             let treatment = treatment_of(&alert.labels);
-            match present.remove(key) {
+            match present.remove(&key) {
                 found if treatment == Treatment::Leave => step.active += usize::from(found.is_some()),
                 None if treatment == Treatment::Keep && alert.state() == AlertState::Firing => {
-                    step.change(*key, alert, Some(alert.lifecycle))
+                    step.change(key, alert, Some(alert.lifecycle))
                 }
                 Some(expanded) if alert.state() == AlertState::Inactive => step.start(expanded),
-                Some(expanded) => step.refresh(*key, alert, expanded),
-                None => step.miss(*key, alert),
+                Some(expanded) => step.refresh(key, alert, expanded),
+                None => step.miss(key, alert),
             }
         }
-        for expanded in present.into_values() {
-            if treatment_of(&expanded.labels) == Treatment::Leave { step.active += 1 } else { step.start(expanded) }
-        }
+        present.into_values().for_each(|expanded| step.start(expanded));
         if evaluation.limit > 0 && step.active as u64 > evaluation.limit {
-            let mut evaluated = self.clone();
-            evaluated.alerts.retain(|_, alert| treatment_of(&alert.labels) != Treatment::Leave);
+            let evaluated = || self.alerts_from(0).filter(|(_, alert)| treatment_of(&alert.labels) != Treatment::Leave);
             return Outcome {
-                changes: evaluated.alerts.keys().map(|key| Change::Remove { key: *key }).collect(),
+                changes: evaluated().map(|(key, _)| Change::Remove { key }).collect(),
                 samples: Vec::new(),
-                stale: evaluated.series(rule),
+                stale: active_series(rule, evaluated().map(|(_, alert)| alert)),
                 error: Some(EvalError::TooManyAlerts { limit: evaluation.limit, alerts: step.active }),
                 template_failures: expander.failures,
+                omissions: Omissions::default(),
             };
         }
         step.outcome
@@ -112,9 +128,14 @@ impl RuleState {
     /// Returns the series of `ALERTS` and `ALERTS_FOR_STATE` that the last evaluation wrote. They end when the rule is removed.
     #[must_use]
     pub fn series(&self, rule: &Rule) -> Vec<Labels> {
-        let labels = rule.labels();
-        self.active().flat_map(|alert| [Some(alert.state()), None].map(|state| series(&labels, &alert.labels, state))).collect()
+        active_series(rule, self.alerts())
     }
+}
+
+fn active_series<'a>(rule: &Rule, alerts: impl Iterator<Item = &'a Alert>) -> Vec<Labels> {
+    let labels = rule.labels();
+    let active = alerts.filter(|alert| alert.state() != AlertState::Inactive);
+    active.flat_map(|alert| [Some(alert.state()), None].map(|state| series(&labels, &alert.labels, state))).collect()
 }
 
 /// Returns the labels of `ALERTS` for a state, or of `ALERTS_FOR_STATE` for `None`. As in Prometheus, a rule label that expanded to
@@ -129,6 +150,8 @@ struct Step<'a> {
     rule: &'a Rule,
     rule_labels: BTreeMap<&'a str, &'a str>,
     time_ms: i64,
+    /// How long resolved alerts are kept.
+    retention_ms: i64,
     active: usize,
     outcome: Outcome,
 }
@@ -155,7 +178,7 @@ impl Step<'_> {
     fn miss(&mut self, key: u64, alert: &Alert) {
         let mut next = alert.lifecycle;
         let next = match (next.fired_at_ms, next.resolved_at_ms) {
-            (_, Some(resolved_at_ms)) => (self.since(resolved_at_ms) <= RESOLVED_RETENTION_MS).then_some(next),
+            (_, Some(resolved_at_ms)) => (self.since(resolved_at_ms) <= self.retention_ms).then_some(next),
             (None, None) => None,
             (Some(_), None) => {
                 let keep_ms = self.rule.keep_firing_for_ms;

@@ -3,6 +3,7 @@
 use super::Value;
 use super::time::Time;
 use super::value::{ListKind, MapKind};
+use crate::LabelSet;
 use serde::{Serialize, Serializer};
 use std::collections::BTreeMap;
 
@@ -37,9 +38,9 @@ pub struct Alert {
     /// Whether it fires.
     pub status: Status,
     /// Its labels.
-    pub labels: KeyValues,
+    pub labels: LabelSet,
     /// Its annotations.
-    pub annotations: KeyValues,
+    pub annotations: LabelSet,
     /// When it started to fire.
     #[serde(rename = "startsAt", serialize_with = "time")]
     pub starts_at_ms: i64,
@@ -81,9 +82,9 @@ impl Data {
     /// Quotes the name of the receiver, and derives the status and the common labels and annotations from the alerts.
     #[must_use]
     pub fn new(receiver: &str, group_labels: KeyValues, alerts: Vec<Alert>, external_url: &str, notification_reason: &str) -> Self {
-        let common = |of: fn(&Alert) -> &KeyValues| {
-            let mut common = alerts.first().map(of).cloned().unwrap_or_default();
-            common.retain(|name, value| alerts.iter().all(|alert| of(alert).get(name).map_or("", String::as_str) == value));
+        let common = |of: fn(&Alert) -> &LabelSet| {
+            let mut common = alerts.first().map(of).map(LabelSet::to_map).unwrap_or_default();
+            common.retain(|name, value| alerts.iter().all(|alert| of(alert)[name] == **value));
             common
         };
         Self {
@@ -119,8 +120,8 @@ impl Alert {
     fn to_value(&self) -> Value {
         let fields = [
             ("Status", self.status.as_str().into()),
-            ("Labels", key_values(&self.labels)),
-            ("Annotations", key_values(&self.annotations)),
+            ("Labels", Value::strings_by_name(MapKind::KeyValues, self.labels.iter())),
+            ("Annotations", Value::strings_by_name(MapKind::KeyValues, self.annotations.iter())),
             ("StartsAt", Time::from_ms(self.starts_at_ms).into()),
             ("EndsAt", self.ends_at_ms.map_or_else(Time::zero, Time::from_ms).into()),
             ("GeneratorURL", self.generator_url.as_str().into()),

@@ -16,8 +16,8 @@ fn key_values(pairs: &[(&str, &str)]) -> KeyValues {
 fn data() -> Data {
     let alert = |instance, status, ends_at_ms| Alert {
         status,
-        labels: key_values(&[("alertname", "Down"), ("Zone", "a"), ("job", "db"), ("instance", instance)]),
-        annotations: key_values(&[("text", "<b> & \"c\"")]),
+        labels: key_values(&[("alertname", "Down"), ("Zone", "a"), ("job", "db"), ("instance", instance)]).into(),
+        annotations: key_values(&[("text", "<b> & \"c\"")]).into(),
         starts_at_ms: START_MS,
         ends_at_ms,
         generator_url: "http://p.test/?a=b c".to_owned(),

@@ -4,9 +4,12 @@ use super::error::Error;
 use super::{input, status};
 use crate::ApiHandle;
 use crate::http::params::Params;
-use crate::http::{respond, user_json};
-use alerting::alertmanager::alert::{LabelSet, PostedAlert, labels_order, notification_order};
-use alerting::alertmanager::limits::{ALERTS_BYTES_MAX, ALERTS_MAX};
+use crate::http::user_json;
+use crate::prometheus::listing::{self, ChargedBody};
+use alerting::alertmanager::alert::{Fingerprint, LabelSet, PostedAlert, labels_order, notification_order};
+use alerting::alertmanager::history::GroupName;
+use alerting::alertmanager::limits::{ALERTS_BYTES_MAX, ALERTS_MAX, POOL_NAME};
+use alerting::alertmanager::matchers::MatcherSpec;
 use alerting::alertmanager::view::AlertView;
 use api_types::alerts as answers;
 use axum::body::Body;
@@ -18,16 +21,23 @@ use model::time::format_time;
 use rules::alertmanager::{self, Query, client};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use storage::read::fragment_service::ReadError;
+use storage::read::memory::Claim;
 
 /// Size of a list of alerts, counted as the limit on stored alerts is.
 const LIST_BYTES_MAX: usize = 2 * ALERTS_BYTES_MAX;
+/// The memory of a post while it is parsed and stored, in multiples of its body.
+const POSTED_COPIES: usize = 3;
+/// The memory of a listed alert, and of each of its groups, beyond their texts.
+const VIEW_OVERHEAD_BYTES: usize = 320;
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct PostableAlert {
-    labels: Option<BTreeMap<String, String>>,
-    annotations: Option<BTreeMap<String, String>>,
+    labels: Option<LabelSet>,
+    annotations: Option<LabelSet>,
     starts_at: Option<String>,
     ends_at: Option<String>,
     #[serde(rename = "generatorURL")]
@@ -55,7 +65,7 @@ fn parse(body: &[u8]) -> Result<Vec<PostedAlert>, Error> {
 
 /// Refuses all alerts if one is outside the caller's write scope.
 fn authorize(alerts: Vec<PostedAlert>, scope: &Scope) -> Result<Vec<PostedAlert>, Error> {
-    let Some(outside) = alerts.iter().position(|alert| !scope.admits(|name| alert.labels.get(name).map_or("", String::as_str))) else {
+    let Some(outside) = alerts.iter().position(|alert| !scope.admits(|name| &alert.labels[name])) else {
         return Ok(alerts);
     };
     let message =
@@ -65,10 +75,14 @@ fn authorize(alerts: Vec<PostedAlert>, scope: &Scope) -> Result<Vec<PostedAlert>
 
 /// `POST alerts`. The valid alerts of an authorized request are stored even if it fails.
 pub(super) async fn post(node: &ApiHandle, workspace: &str, scope: Scope, body: Bytes) -> Result<Response, Error> {
+    let _turn = node.rules().alert_pool().posts.enter(POSTED_COPIES * body.len()).await;
     let alerts = node.ingest().writes().run(move || authorize(parse(&body)?, &scope)).await??;
     let rejected = client::post_alerts(node.rules(), workspace, alerts).await?;
     if rejected.over_limit > 0 {
-        let limit = format!("the workspace is at its limit of {ALERTS_MAX} alerts or {} MiB", ALERTS_BYTES_MAX >> 20);
+        let limit = match rejected.lacks_memory {
+            true => format!("the posted alerts of the workspace have used their share of {POOL_NAME}"),
+            false => format!("the workspace is at its limit of {ALERTS_MAX} alerts or {} MiB", ALERTS_BYTES_MAX >> 20),
+        };
         return Err(Error::new(StatusCode::TOO_MANY_REQUESTS, format_args!("{} alerts were not stored: {limit}", rejected.over_limit)));
     }
     if !rejected.invalid.is_empty() {
@@ -77,37 +91,76 @@ pub(super) async fn post(node: &ApiHandle, workspace: &str, scope: Scope, body: 
     Ok(Response::new(Body::empty()))
 }
 
-/// The alerts that the parameters select, and the receivers that they select if they restrict them.
-async fn select(node: &ApiHandle, workspace: &str, params: &Params) -> Result<(Vec<AlertView>, Option<BTreeSet<String>>), Error> {
-    let filter = input::matchers(params, "filter")?;
-    let (active, silenced, inhibited) =
-        (input::flag(params, "active")?, input::flag(params, "silenced")?, input::flag(params, "inhibited")?);
-    let receivers = status::selected_receivers(node, workspace, params).await?;
-    let is_selected = |view: &AlertView| {
+/// The alerts that the parameters of a request select.
+#[derive(Debug)]
+struct Selection {
+    filter: Vec<MatcherSpec>,
+    has_active: bool,
+    has_silenced: bool,
+    has_inhibited: bool,
+    /// The selected receivers, if the parameters restrict them.
+    receivers: Option<BTreeSet<String>>,
+}
+
+impl Selection {
+    async fn read(node: &ApiHandle, workspace: &str, params: &Params) -> Result<Self, Error> {
+        Ok(Self {
+            filter: input::matchers(params, "filter")?,
+            has_active: input::flag(params, "active")?,
+            has_silenced: input::flag(params, "silenced")?,
+            has_inhibited: input::flag(params, "inhibited")?,
+            receivers: status::selected_receivers(node, workspace, params).await?,
+        })
+    }
+
+    fn has_receiver(&self, name: &str) -> bool {
+        self.receivers.as_ref().is_none_or(|names| names.contains(name))
+    }
+
+    fn has_alert(&self, view: &AlertView) -> bool {
         let (is_silenced, is_inhibited) = (!view.silenced_by.is_empty(), view.inhibited_by.is_some());
-        (active || is_silenced || is_inhibited)
-            && (silenced || !is_silenced)
-            && (inhibited || !is_inhibited)
-            && receivers.as_ref().is_none_or(|names| view.groups.iter().any(|(group, _)| names.contains(&group.receiver)))
-    };
-    let (mut views, mut after, mut bytes) = (Vec::new(), None, 0);
-    loop {
-        let page = match client::read(node.rules(), workspace, Query::Alerts { filter: filter.clone(), after }).await? {
+        (self.has_active || is_silenced || is_inhibited)
+            && (self.has_silenced || !is_silenced)
+            && (self.has_inhibited || !is_inhibited)
+            && view.groups.iter().any(|(group, _)| self.has_receiver(&group.receiver))
+    }
+}
+
+/// Reads the selected alerts from the leader, in the order of their fingerprints.
+#[derive(Debug)]
+struct AlertPages<'a> {
+    node: &'a ApiHandle,
+    workspace: &'a str,
+    selection: &'a Selection,
+    after: Option<Fingerprint>,
+    has_more: bool,
+    listed_bytes: usize,
+}
+
+impl<'a> AlertPages<'a> {
+    fn new(node: &'a ApiHandle, workspace: &'a str, selection: &'a Selection) -> Self {
+        Self { node, workspace, selection, after: None, has_more: true, listed_bytes: 0 }
+    }
+
+    async fn next(&mut self, claim: &Claim) -> Result<Option<Vec<AlertView>>, Error> {
+        if !self.has_more {
+            return Ok(None);
+        }
+        listing::anticipate_page(claim)?;
+        let query = Query::Alerts { filter: self.selection.filter.clone(), after: self.after };
+        let mut page = match client::read(self.node.rules(), self.workspace, query).await? {
             alertmanager::Response::Alerts(page) => page,
             other => return Err(Error::of_response(other)),
         };
-        after = page.items.last().map(|view| view.fingerprint);
-        for view in page.items.into_iter().filter(is_selected) {
-            // The list of groups repeats an alert for each of its groups.
-            bytes += view.alert.bytes() * view.groups.len();
-            views.push(view);
-        }
-        if bytes > LIST_BYTES_MAX {
+        self.after = page.items.last().map(|view| view.fingerprint);
+        self.has_more = page.has_more;
+        page.items.retain(|view| self.selection.has_alert(view));
+        // The list of groups repeats an alert for each of its groups.
+        self.listed_bytes += page.items.iter().map(|view| view.alert.bytes() * view.groups.len()).sum::<usize>();
+        if self.listed_bytes > LIST_BYTES_MAX {
             return Err(Error::bad_request(format_args!("the alerts take more than {} MiB; add a filter", LIST_BYTES_MAX >> 20)));
         }
-        if !page.has_more {
-            return Ok((views, receivers));
-        }
+        Ok(Some(page.items))
     }
 }
 
@@ -132,45 +185,73 @@ fn render(view: &AlertView, receivers: &[&str], muted_by: &[String]) -> Value {
             inhibited_by: view.inhibited_by.into_iter().collect(),
             muted_by: muted_by.to_vec(),
         },
-        generator_url: Some(view.alert.generator_url.clone()).filter(|url| !url.is_empty()),
+        generator_url: Some(String::clone(&view.alert.generator_url)).filter(|url| !url.is_empty()),
     })
-}
-
-/// Joins encoded values into a JSON array, so that only one of them is a tree at a time.
-pub(super) fn array(items: impl Iterator<Item = String>) -> String {
-    format!("[{}]", items.collect::<Vec<_>>().join(","))
 }
 
 /// `GET alerts`, sorted by fingerprint.
 pub(super) async fn list(node: &ApiHandle, workspace: &str, params: &Params) -> Result<Response, Error> {
-    let (views, _) = select(node, workspace, params).await?;
-    let body = node.cluster().compute(move || array(views.iter().map(|view| render(view, &receivers_of(view), &[]).to_string()))).await?;
-    Ok(respond::json(body.into_bytes()))
+    let selection = Selection::read(node, workspace, params).await?;
+    listing::answer(node, |claim| write_alerts(AlertPages::new(node, workspace, &selection), claim)).await
+}
+
+async fn write_alerts(mut pages: AlertPages<'_>, claim: Claim) -> Result<ChargedBody, Error> {
+    let mut body = ChargedBody::new(claim.clone());
+    body.push_text("[")?;
+    while let Some(views) = pages.next(&claim).await? {
+        let write = move || views.iter().try_for_each(|view| body.push_element(&render(view, &receivers_of(view), &[]))).map(|()| body);
+        body = pages.node.cluster().compute(write).await??;
+    }
+    body.push_text("]")?;
+    Ok(body)
 }
 
 /// `GET alerts/groups`, sorted by labels and then by receiver.
 pub(super) async fn groups(node: &ApiHandle, workspace: &str, params: &Params) -> Result<Response, Error> {
     let includes_muted = input::flag(params, "muted")?;
-    let (mut views, receivers) = select(node, workspace, params).await?;
-    let body = node.cluster().compute(move || {
-        views.sort_by(|a, b| notification_order(&a.alert.labels, &b.alert.labels));
-        let is_selected = |receiver: &str| receivers.as_ref().is_none_or(|names| names.contains(receiver));
-        let mut groups = BTreeMap::<(&LabelSet, &String, _), Vec<String>>::new();
-        for view in &views {
-            // Unlike the list of alerts, this one names only the selected receivers, and sorts them.
-            let mut names: Vec<&str> = receivers_of(view).into_iter().filter(|name| is_selected(name)).collect();
-            names.sort_unstable();
-            for (group, muted_by) in &view.groups {
-                if (includes_muted || muted_by.is_empty()) && is_selected(&group.receiver) {
-                    groups.entry((&group.labels, &group.receiver, group.id)).or_default().push(render(view, &names, muted_by).to_string());
-                }
-            }
+    let selection = &Arc::new(Selection::read(node, workspace, params).await?);
+    let handler = |claim: Claim| async move {
+        let mut pages = AlertPages::new(node, workspace, selection);
+        let mut views = Vec::new();
+        while let Some(page) = pages.next(&claim).await? {
+            claim.hold(page.iter().map(|view| (view.bytes() + VIEW_OVERHEAD_BYTES * (1 + view.groups.len())) as u64).sum())?;
+            views.extend(page);
         }
-        let mut groups: Vec<_> = groups.into_iter().collect();
-        groups.sort_by(|((a, ..), _), ((b, ..), _)| labels_order(a, b));
-        array(groups.into_iter().map(|((labels, receiver, _), alerts)| {
-            format!(r#"{{"alerts":{},"labels":{},"receiver":{}}}"#, array(alerts.into_iter()), json!(labels), json!({ "name": receiver }))
-        }))
+        let selection = Arc::clone(selection);
+        Ok::<_, Error>(node.cluster().compute(move || write_groups(&views, &selection, includes_muted, claim)).await??)
+    };
+    listing::answer(node, handler).await
+}
+
+/// An alert in one of its groups.
+#[derive(Debug)]
+struct Member<'a> {
+    view: &'a AlertView,
+    group: &'a GroupName,
+    muted_by: &'a [String],
+}
+
+fn write_groups(views: &[AlertView], selection: &Selection, includes_muted: bool, claim: Claim) -> Result<ChargedBody, ReadError> {
+    let all = views.iter().flat_map(|view| view.groups.iter().map(move |(group, muted_by)| Member { view, group, muted_by }));
+    let is_listed = |member: &Member<'_>| (includes_muted || member.muted_by.is_empty()) && selection.has_receiver(&member.group.receiver);
+    let mut members: Vec<Member<'_>> = all.filter(is_listed).collect();
+    members.sort_by(|a, b| {
+        let by_group = labels_order(&a.group.labels, &b.group.labels).then(a.group.receiver.cmp(&b.group.receiver));
+        by_group.then(a.group.id.cmp(&b.group.id)).then_with(|| notification_order(&a.view.alert.labels, &b.view.alert.labels))
     });
-    Ok(respond::json(body.await?.into_bytes()))
+    let mut body = ChargedBody::new(claim);
+    body.push_text("[")?;
+    for (index, members) in members.chunk_by(|a, b| a.group == b.group).enumerate() {
+        body.push_text(if index == 0 { r#"{"alerts":["# } else { r#",{"alerts":["# })?;
+        for member in members {
+            // Unlike the list of alerts, this one names only the selected receivers, and sorts them.
+            let mut names: Vec<&str> = receivers_of(member.view).into_iter().filter(|name| selection.has_receiver(name)).collect();
+            names.sort_unstable();
+            body.push_element(&render(member.view, &names, member.muted_by))?;
+        }
+        let GroupName { labels, receiver, .. } = members[0].group;
+        body.push_text(&format!(r#"],"labels":{},"receiver":{}}}"#, json!(labels), json!({ "name": receiver })))?;
+    }
+    body.push_text("]")?;
+    Ok(body)
 }

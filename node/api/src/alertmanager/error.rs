@@ -1,6 +1,6 @@
 //! Errors in the two forms of API v2: a JSON string, and an object for requests that do not fit the schema.
 
-use crate::http::error::{BodyError, insert_retry_after};
+use crate::http::error::{ApiError, BodyError, insert_retry_after};
 use crate::http::respond;
 use alerting::alertmanager::silence::SilenceError;
 use axum::http::StatusCode;
@@ -10,6 +10,7 @@ use db_client::CallError;
 use serde_json::{Value, json};
 use std::fmt::Display;
 use std::time::Duration;
+use storage::read::fragment_service::ReadError;
 
 #[derive(Debug)]
 pub(super) struct Error {
@@ -87,6 +88,13 @@ impl From<SilenceError> for Error {
 impl From<BodyError> for Error {
     fn from(error: BodyError) -> Self {
         Self::new(error.status(), error)
+    }
+}
+
+impl From<ReadError> for Error {
+    fn from(error: ReadError) -> Self {
+        let ApiError { error_type, message } = ApiError::from(error);
+        Self::new(error_type.status(), message)
     }
 }
 

@@ -4,7 +4,7 @@ use super::error::Error;
 use super::input;
 use crate::ApiHandle;
 use crate::http::params::Params;
-use crate::http::respond;
+use crate::prometheus::listing::{self, ChargedBody};
 use alerting::alertmanager::alert::labels_bytes;
 use alerting::alertmanager::history::Kind;
 use alerting::alertmanager::limits::ALERT_BYTES_MAX;
@@ -15,6 +15,7 @@ use model::MatchOp;
 use rules::alertmanager::{self, Query, client};
 use serde_json::json;
 use std::collections::BTreeMap;
+use storage::read::memory::Claim;
 
 const LIMIT_DEFAULT: usize = 100;
 const LIMIT_MAX: usize = 1000;
@@ -27,10 +28,15 @@ fn optional<T>(params: &Params, name: &str, expected: &str, parse: impl Fn(&str)
 }
 
 async fn answer(node: &ApiHandle, workspace: &str, query: Query) -> Result<Response, Error> {
-    match client::read(node.rules(), workspace, query).await? {
-        alertmanager::Response::Json(body) => Ok(respond::json(body.to_string().into_bytes())),
-        other => Err(Error::of_response(other)),
-    }
+    let query = &query;
+    let handler = |claim: Claim| async move {
+        listing::anticipate_page(&claim)?;
+        match client::read(node.rules(), workspace, query.clone()).await? {
+            alertmanager::Response::Json(body) => Ok(ChargedBody::of(claim, &body)?),
+            other => Err(Error::of_response(other)),
+        }
+    };
+    listing::answer(node, handler).await
 }
 
 /// `GET history`.

@@ -1,12 +1,12 @@
 //! `silences` and `silence/{id}`.
 
-use super::alerts::array;
 use super::error::Error;
 use super::input;
 use crate::ApiHandle;
 use crate::access::condition;
 use crate::http::params::Params;
 use crate::http::{respond, user_json};
+use crate::prometheus::listing::{self, ChargedBody};
 use alerting::alertmanager::matchers::{MatcherSpec, compile};
 use alerting::alertmanager::silence::{Silence, SilenceError, SilenceState};
 use alerting::alertmanager::view::Page;
@@ -21,6 +21,7 @@ use rules::alertmanager::{self, Query, client};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use storage::read::memory::Claim;
 use uuid::Uuid;
 
 /// Size of the body of a silence, which leaves room for JSON escapes.
@@ -114,28 +115,40 @@ pub(super) async fn list(node: &ApiHandle, workspace: &str, params: &Params) -> 
         filter = node.cluster().compute(move || compile(&filter).map(|_| filter)).await?.map_err(Error::bad_request)?;
     }
     let (active, pending, expired) = (input::flag(params, "active")?, input::flag(params, "pending")?, input::flag(params, "expired")?);
-    let (mut silences, mut after) = (Vec::new(), None);
-    loop {
-        let (page, now_ms) = read(node, workspace, Query::Silences { filter: filter.clone(), after }).await?;
-        after = page.items.last().map(|(id, _)| id.clone());
-        for (id, silence) in page.items {
-            let state = silence.state(now_ms);
-            let (is_selected, rank) = match state {
-                SilenceState::Active => (active, silence.ends_at_ms),
-                SilenceState::Pending => (pending, silence.starts_at_ms),
-                SilenceState::Expired => (expired, -silence.ends_at_ms),
-            };
-            silences.extend(is_selected.then_some((state, rank, id, silence)));
+    let filter = &filter;
+    let handler = |claim: Claim| async move {
+        let mut silences = Vec::new();
+        let mut after = None;
+        loop {
+            listing::anticipate_page(&claim)?;
+            let (page, now_ms) = read(node, workspace, Query::Silences { filter: filter.clone(), after }).await?;
+            after = page.items.last().map(|(id, _)| id.clone());
+            for (id, silence) in page.items {
+                let state = silence.state(now_ms);
+                let (is_selected, rank) = match state {
+                    SilenceState::Active => (active, silence.ends_at_ms),
+                    SilenceState::Pending => (pending, silence.starts_at_ms),
+                    SilenceState::Expired => (expired, -silence.ends_at_ms),
+                };
+                if is_selected {
+                    claim.hold(silence.memory_bytes() as u64)?;
+                    silences.push((state, rank, id, silence));
+                }
+            }
+            if !page.has_more {
+                break;
+            }
         }
-        if !page.has_more {
-            break;
-        }
-    }
-    let body = node.cluster().compute(move || {
-        silences.sort_by_key(|(state, rank, ..)| (*state, *rank));
-        array(silences.iter().map(|(state, _, id, silence)| render(id, silence, *state).to_string()))
-    });
-    Ok(respond::json(body.await?.into_bytes()))
+        let write = move || {
+            silences.sort_by_key(|(state, rank, ..)| (*state, *rank));
+            let mut body = ChargedBody::new(claim);
+            body.push_text("[")?;
+            silences.iter().try_for_each(|(state, _, id, silence)| body.push_element(&render(id, silence, *state)))?;
+            body.push_text("]").map(|()| body)
+        };
+        Ok::<_, Error>(node.cluster().compute(write).await??)
+    };
+    listing::answer(node, handler).await
 }
 
 fn silence_id(text: &str) -> Result<String, Error> {

@@ -5,6 +5,7 @@ use super::input;
 use crate::ApiHandle;
 use crate::http::params::Params;
 use crate::http::respond;
+use alerting::LabelSet;
 use alerting::alertmanager::matchers::{self, MatcherSpec, all_match};
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -14,7 +15,7 @@ use model::MatchOp;
 use model::time::format_time;
 use rules::alertmanager::Loaded;
 use serde_json::json;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The release of Alertmanager whose API is served. amtool warns if it differs from its own.
@@ -59,7 +60,7 @@ pub(super) async fn status(node: &ApiHandle, workspace: &str) -> Result<Response
 }
 
 /// Returns the names and labels of the receivers whose labels match.
-async fn matching(node: &ApiHandle, workspace: &str, filter: Vec<MatcherSpec>) -> Result<Vec<(String, BTreeMap<String, String>)>, Error> {
+async fn matching(node: &ApiHandle, workspace: &str, filter: Vec<MatcherSpec>) -> Result<Vec<(String, LabelSet)>, Error> {
     let (loaded, _) = load(node, workspace).await?;
     let selected = node.cluster().compute(move || {
         let filter = matchers::compile(&filter).map_err(Error::bad_request)?;

@@ -5,7 +5,7 @@ mod namespaces;
 mod relocate;
 mod settings;
 
-use super::{alerts_api, rules_api};
+use super::{alerts_api, listing, rules_api};
 use crate::ApiHandle;
 use crate::access::{Granted, condition};
 use crate::admin::limits_api::ensure_level;
@@ -27,7 +27,7 @@ use meta::conditional::{Expectation, Part};
 use meta::service::ServiceCommand;
 use meta::{LEVEL_RULER, MetaCommand, MetaResponse};
 use query::federation::Federation;
-use rules::evaluator::status::GroupStatus;
+use rules::evaluator::status::{AlertPage, GroupStatus};
 use rules::evaluator::{self, GroupId};
 use rules::group::call_evaluator;
 use scraper::owned_rules::Notes;
@@ -36,6 +36,7 @@ use serde_json::json;
 use std::collections::HashMap;
 use std::fmt::Display;
 use std::sync::Arc;
+use storage::read::memory::Claim;
 
 /// Answers a request about rules. Only the status API takes several workspaces.
 ///
@@ -88,20 +89,40 @@ async fn newest_workspace(node: &ApiHandle, id: &str) -> Result<Arc<Workspace>, 
 }
 
 /// Asks the leader for the status of some groups, or of all. Returns none for a workspace whose rules have never run.
+///
+/// The alerts are charged to `claim`, and need [`GroupStatus::sort_alerts`].
 pub(super) async fn statuses(
     node: &ApiHandle,
     workspace: &Workspace,
     groups: Option<Vec<GroupId>>,
     has_alerts: bool,
+    claim: &Claim,
 ) -> Result<Vec<GroupStatus>, ApiError> {
     if workspace.record.control_group.is_none() || groups.as_ref().is_some_and(Vec::is_empty) {
         return Ok(Vec::new());
     }
-    match call_evaluator(node.rules(), &workspace.record.id, evaluator::Request { groups, has_alerts }).await {
-        Ok(response) => Ok(response.groups),
-        Err(CallError::NoWorkspace { workspace }) => Err(no_workspace(&workspace)),
-        Err(error) => Err(unavailable(error)),
+    let mut statuses = Vec::new();
+    // The index of the first group that the next response concerns.
+    let mut first = 0;
+    let mut next = Some(evaluator::Request { groups, has_alerts, page: Some(AlertPage::First) });
+    while let Some(request) = next {
+        let is_first = request.page == Some(AlertPage::First);
+        listing::anticipate_page(claim)?;
+        let response = call_evaluator(node.rules(), &workspace.record.id, request).await.map_err(|error| match error {
+            CallError::NoWorkspace { workspace } => no_workspace(&workspace),
+            error => unavailable(error),
+        })?;
+        let alerts = response.groups.iter().flat_map(|group| group.rules.values()).flat_map(|rule| &rule.alerts);
+        claim.hold(alerts.map(|alert| (size_of_val(alert) + alert.load().stored_bytes) as u64).sum())?;
+        if is_first {
+            statuses = response.groups;
+        } else {
+            statuses.iter_mut().skip(first).zip(response.groups).for_each(|(status, page)| status.add_alerts(page));
+        }
+        first += response.remaining.as_ref().map_or(0, |remaining| remaining.complete_groups);
+        next = response.remaining.map(|remaining| remaining.request);
     }
+    Ok(statuses)
 }
 
 /// Commits a change. Returns `false` if it lost against a concurrent one.
@@ -127,6 +148,11 @@ pub(crate) fn success(data: impl Serialize) -> Vec<u8> {
 
 /// As [`success`], with warnings.
 pub(super) fn success_with(data: impl Serialize, warnings: &[&str]) -> Vec<u8> {
+    serde_json::to_vec(&envelope(data, warnings)).unwrap_or_default()
+}
+
+/// As [`success_with`], and not encoded yet.
+pub(super) fn envelope<'a>(data: impl Serialize, warnings: &'a [&'a str]) -> impl Serialize {
     #[derive(Serialize)]
     struct Envelope<'a, T> {
         status: &'static str,
@@ -134,7 +160,7 @@ pub(super) fn success_with(data: impl Serialize, warnings: &[&str]) -> Vec<u8> {
         #[serde(skip_serializing_if = "<[_]>::is_empty")]
         warnings: &'a [&'a str],
     }
-    serde_json::to_vec(&Envelope { status: "success", data, warnings }).unwrap_or_default()
+    Envelope { status: "success", data, warnings }
 }
 
 fn accepted(Notes { warnings, is_reverted }: &Notes) -> Response {

@@ -3,12 +3,12 @@
 mod filter;
 
 use super::alerts_api::{AlertJson, time_text};
-use super::ruler::{statuses, success, unavailable};
+use super::listing::{self, ChargedBody};
+use super::ruler::{envelope, statuses, unavailable};
 use crate::ApiHandle;
 use crate::access::Granted;
 use crate::http::error::ApiError;
 use crate::http::params::Params;
-use crate::http::respond;
 use alerting::rules::{AlertState, Rule, RuleKind};
 use api_types::rule_groups;
 use axum::response::Response;
@@ -21,9 +21,12 @@ use rules::evaluator::GroupId;
 use rules::evaluator::status::{GroupStatus, RuleStatus};
 use scraper::owned_rules::OWNER_TAG;
 use std::sync::Arc;
+use storage::read::memory::Claim;
 
 /// Go's zero time, which stands for never.
 pub(super) const NEVER: &str = "0001-01-01T00:00:00Z";
+/// The status of a rule and its fields in the answer, before they are encoded.
+const RULE_BYTES: u64 = 2 << 10;
 
 type Page<'a> = rule_groups::Page<&'a str, AlertJson<'a>>;
 type GroupJson<'a> = rule_groups::Group<&'a str, AlertJson<'a>>;
@@ -70,10 +73,27 @@ pub(super) async fn rules(node: &ApiHandle, workspaces: &Federation, granted: &G
     }
     let selecting = Arc::clone(&filter);
     let selected = node.cluster().compute(move || select(all, &selecting)).await.map_err(unavailable)??;
+    let selected: Arc<[Selected]> = selected.into();
+    listing::answer(node, |claim| list(node, workspaces, Arc::clone(&selected), Arc::clone(&filter), claim)).await
+}
+
+async fn list(
+    node: &ApiHandle,
+    workspaces: &Federation,
+    selected: Arc<[Selected]>,
+    filter: Arc<Filter>,
+    claim: Claim,
+) -> Result<ChargedBody, ApiError> {
+    claim.hold(selected.iter().map(|selected| selected.group.compiled.len() as u64 * RULE_BYTES).sum())?;
     let asked: Vec<_> =
-        workspaces.members().iter().map(|member| statuses_of(node, &member.workspace, &selected, filter.has_alerts)).collect();
-    let statuses: Vec<GroupStatus> = try_join_all(asked).await?.into_iter().flatten().collect();
-    node.cluster().compute(move || render(&selected, &statuses, &filter)).await.map(respond::json).map_err(unavailable)
+        workspaces.members().iter().map(|member| statuses_of(node, &member.workspace, &selected, filter.has_alerts, &claim)).collect();
+    let mut statuses: Vec<GroupStatus> = try_join_all(asked).await?.into_iter().flatten().collect();
+    let render = move || {
+        statuses.iter_mut().for_each(GroupStatus::sort_alerts);
+        let answer = envelope(page(&selected, &statuses, &filter), &[]);
+        ChargedBody::of(claim, &answer)
+    };
+    Ok(node.cluster().compute(render).await.map_err(unavailable)??)
 }
 
 /// Returns one status for each selected group of a workspace.
@@ -82,11 +102,12 @@ async fn statuses_of(
     workspace: &Workspace,
     selected: &[Selected],
     has_alerts: bool,
+    claim: &Claim,
 ) -> Result<Vec<GroupStatus>, ApiError> {
     let is_own = |selected: &&Selected| selected.workspace.as_deref().is_none_or(|id| id == workspace.record.id);
     let ids: Vec<GroupId> = selected.iter().filter(is_own).map(|selected| selected.id.clone()).collect();
     let count = ids.len();
-    let mut statuses = statuses(node, workspace, Some(ids), has_alerts).await?;
+    let mut statuses = statuses(node, workspace, Some(ids), has_alerts, claim).await?;
     statuses.resize_with(count, GroupStatus::default);
     Ok(statuses)
 }
@@ -104,7 +125,7 @@ fn select(mut groups: Vec<Selected>, filter: &Filter) -> Result<Vec<Selected>, A
     Ok(groups)
 }
 
-fn render(selected: &[Selected], statuses: &[GroupStatus], filter: &Filter) -> Vec<u8> {
+fn page<'a>(selected: &'a [Selected], statuses: &'a [GroupStatus], filter: &Filter) -> Page<'a> {
     let mut page = Page { groups: Vec::new(), group_next_token: None };
     for (selected, status) in selected.iter().zip(statuses) {
         let (Selected { id, group, interval_ms, .. }, workspace) = (selected, selected.workspace.as_deref());
@@ -131,7 +152,7 @@ fn render(selected: &[Selected], statuses: &[GroupStatus], filter: &Filter) -> V
             waiting: status.wait_reason.as_deref(),
         });
     }
-    success(page)
+    page
 }
 
 fn rule_json<'a>(
@@ -165,6 +186,7 @@ fn rule_json<'a>(
         last_error,
         skipped: stats.filter(|stats| stats.is_skipped).map(|_| "samples that this rule reads are still being imported"),
         waiting: status.and_then(|status| status.wait_reason.as_deref()),
+        omitted_alerts: stats.map(|stats| stats.omissions.alerts).filter(|alerts| *alerts > 0),
         evaluation_time: stats.map_or(0.0, |stats| stats.duration.as_secs_f64()),
         last_evaluation: stats.and(status.and_then(|status| status.slot_ms).or(group.slot_ms)).map_or_else(|| NEVER.to_owned(), time_text),
         samples_read: stats.map_or(0, |stats| stats.samples_read),

@@ -68,6 +68,9 @@ pub struct Rule<S: Ord = String, A = Value> {
     /// What the rule waits for after an outage, with all or some of its alerts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting: Option<S>,
+    /// The results of the last evaluation that have no alert for lack of room.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub omitted_alerts: Option<u64>,
     /// The seconds that it took.
     pub evaluation_time: f64,
     /// Its time.

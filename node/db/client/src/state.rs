@@ -6,6 +6,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::io;
 
 const VERSION: u8 = 1;
 
@@ -77,9 +78,30 @@ pub enum DecodeError {
 /// # Errors
 /// The value has no form in JSON.
 pub fn encode<T: Serialize>(value: &T) -> serde_json::Result<Bytes> {
-    let mut bytes = vec![VERSION];
-    serde_json::to_writer(&mut bytes, value)?;
+    let mut bytes = Vec::new();
+    encode_into(&mut bytes, value)?;
     Ok(bytes.into())
+}
+
+/// As [`encode`], without holding the result in memory.
+///
+/// # Errors
+/// The value has no form in JSON, or `writer` fails.
+pub fn encode_into<T: Serialize>(mut writer: impl io::Write, value: &T) -> serde_json::Result<()> {
+    writer.write_all(&[VERSION]).map_err(serde_json::Error::io)?;
+    serde_json::to_writer(writer, value)
+}
+
+/// As [`decode`], without holding the input in memory.
+///
+/// # Errors
+/// See [`DecodeError`]. A failure of `reader` counts as invalid JSON.
+pub fn decode_from<T: DeserializeOwned>(mut reader: impl io::Read) -> Result<T, DecodeError> {
+    let mut version = [0];
+    match reader.read_exact(&mut version).ok().map(|()| version[0]) {
+        Some(VERSION) => Ok(serde_json::from_reader(io::BufReader::new(reader))?),
+        found => Err(DecodeError::Version { found }),
+    }
 }
 
 /// Reads what [`encode`] wrote.

@@ -1,16 +1,21 @@
 //! Binds the state of a control group to its log and its checkpoints.
 
+use crate::checkpoints::replicas;
 use bytes::Bytes;
-use db_client::state::{DecodeError, Entry, GroupState, State, decode, encode};
-use model::{LogPoint, ReplicaId};
+use cluster::ClusterHandle;
+use db_client::state::{DecodeError, Entry, GroupState, State, decode, decode_from, encode_into};
+use model::{LogPoint, ReplicaId, ShardId};
 use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
 use raft::{AppliedEntry, Durable, Halt, SnapshotSink, SnapshotSource, StateMachine, StateMachineError};
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::{Arc, Weak};
+use storage::document::Document;
 use storage::shard::machine::{export, stage};
 use storage::{ControlMachines, document};
 use tokio::sync::watch;
 use tsdb::store::ShardStore;
+use xxhash_rust::xxh3::Xxh3;
 
 /// The least amount of log that is worth a checkpoint.
 const LOG_BYTES_MIN: usize = 1 << 20;
@@ -38,6 +43,13 @@ impl<S: State> Machines<S> {
         let machine = self.get(replica)?;
         let applied = machine.applied.read();
         Some(read(applied.state.workspaces.get(workspace).unwrap_or(&S::default())))
+    }
+
+    /// Passes the applied state of each workspace in each replica on this node to `visit`, which must be brief.
+    pub fn visit(&self, node: &ClusterHandle, visit: &mut dyn FnMut(ShardId, &S)) {
+        for (group, machine) in replicas(node, self) {
+            machine.state().workspaces.values().for_each(|state| visit(group.shard(), state));
+        }
     }
 
     pub(super) fn get(&self, replica: ReplicaId) -> Option<Arc<Machine<S>>> {
@@ -70,6 +82,19 @@ struct Applied<S> {
     has_removal: bool,
 }
 
+struct Hasher(Xxh3);
+
+impl io::Write for Hasher {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.update(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 fn unknown_format(error: DecodeError) -> StateMachineError {
     StateMachineError::new(error).halting(Some(Halt::UnknownFormat))
 }
@@ -90,9 +115,9 @@ impl<S: State> Machine<S> {
     /// Replaces the state with the checkpoint in `store`.
     fn load(&self, store: ShardStore) -> Result<(), StateMachineError> {
         let mut applied = Applied::<S>::default();
-        if let Some((Durable { point, membership }, bytes)) = document::read(&store)? {
-            let state = decode(&bytes).map_err(unknown_format)?;
-            applied = Applied { state, point: Some(point), membership, checkpoint_bytes: bytes.len(), ..applied };
+        if let Some(stored) = document::read(&store, |reader| decode_from::<GroupState<S>>(reader).map_err(unknown_format))? {
+            let Document { durable: Durable { point, membership }, content: state, bytes: checkpoint_bytes } = stored;
+            applied = Applied { state, point: Some(point), membership, checkpoint_bytes, ..applied };
         }
         *self.applied.write() = applied;
         *self.store.lock() = store;
@@ -128,20 +153,19 @@ impl<S: State> Machine<S> {
     pub(super) fn checkpoint(&self) -> Result<Option<LogPoint>, StateMachineError> {
         let _writing = self.writing.lock();
         let store = self.store.lock().clone();
-        let mut encoded = Ok(());
-        let point = document::write(&store, || {
-            let (durable, mut state) = {
-                let mut applied = self.applied.write();
-                let point = applied.point.filter(|_| applied.log_bytes > 0)?;
-                (applied.log_bytes, applied.has_removal) = (0, false);
-                (Durable { point, membership: applied.membership.clone() }, applied.state.clone())
-            };
+        let capture = || {
+            let mut applied = self.applied.write();
+            let point = applied.point.filter(|_| applied.log_bytes > 0)?;
+            (applied.log_bytes, applied.has_removal) = (0, false);
+            Some((Durable { point, membership: applied.membership.clone() }, applied.state.clone()))
+        };
+        let written = document::write(&store, capture, |mut state, writer| {
             state.workspaces.values_mut().for_each(S::plant_bugs);
-            let bytes = encode(&state).map_err(|error| encoded = Err(error)).ok()?;
-            self.applied.write().checkpoint_bytes = bytes.len();
-            Some((durable, bytes))
+            encode_into(writer, &state).map_err(io::Error::from)
         })?;
-        encoded.map(|()| point).map_err(StateMachineError::new)
+        let Some((point, bytes)) = written else { return Ok(None) };
+        self.applied.write().checkpoint_bytes = bytes;
+        Ok(Some(point))
     }
 
     /// Returns the applied index and a hash of the state at that index. Blocks.
@@ -150,7 +174,9 @@ impl<S: State> Machine<S> {
             let applied = self.applied.read();
             (applied.point, applied.state.clone())
         };
-        Some((point.map_or(0, |point| point.index), xxhash_rust::xxh3::xxh3_64(&encode(&state).ok()?)))
+        let mut hasher = Hasher(Xxh3::new());
+        encode_into(&mut hasher as &mut dyn io::Write, &state).ok()?;
+        Some((point.map_or(0, |point| point.index), hasher.0.digest()))
     }
 
     fn apply_one(&self, AppliedEntry { point, membership, payload }: AppliedEntry) -> Result<Bytes, StateMachineError> {

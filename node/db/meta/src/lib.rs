@@ -229,6 +229,9 @@ pub const LEVEL_HELD_SERIES: u32 = 11;
 /// The level from which the import of a forwarded backlog is marked, so that shards forward its samples.
 pub const LEVEL_BACKLOG_MARK: u32 = 11;
 
+/// The level from which nodes report their memory for alerts, and leaders shorten histories to fit into it.
+pub const LEVEL_ALERT_POOL: u32 = 12;
+
 /// The level from which workspaces have OTLP settings.
 pub const LEVEL_OTLP: u32 = 8;
 

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`client`] | The operations that any node calls |
 //! | `serve` | Their execution on the leader |
+//! | `admit` | Which posted alerts and silences fit into memory |
 //! | `definition` | The parsed definition |
 //! | `dispatcher` | The leader's loop: plan, commit, start deliveries |
 //! | `sender`, `recorder` | Delivery attempts, and the commit of their results |
@@ -13,6 +14,7 @@
 //! | `rule_alerts` | The alerts of the workspace's own rules |
 //! | `failures` | Records for the workspace's log |
 
+mod admit;
 pub mod client;
 mod definition;
 mod dispatcher;
@@ -44,7 +46,7 @@ use model::Timestamp;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 /// What only the current leader knows.
 #[derive(Debug, Default)]
@@ -54,9 +56,15 @@ pub struct Volatile {
     /// Held from the check that a large silence fits until it is committed.
     large_silence: tokio::sync::Mutex<()>,
     is_failing: AtomicBool,
+    compiled_bytes: AtomicUsize,
 }
 
 impl Volatile {
+    /// The memory of the compiled regular expressions of silences.
+    pub(crate) fn compiled_bytes(&self) -> usize {
+        self.compiled_bytes.load(Ordering::Relaxed)
+    }
+
     /// Whether the definition was invalid or a notification was failing at the last tick of the dispatcher.
     pub(crate) fn is_failing(&self) -> bool {
         self.is_failing.load(Ordering::Relaxed)
@@ -120,6 +128,9 @@ pub struct Rejected {
     pub invalid: Vec<AlertError>,
     /// The number of valid alerts that exceed a limit of the workspace.
     pub over_limit: usize,
+    /// Whether some of those exceed its share of the memory for alerts.
+    #[serde(default)]
+    pub lacks_memory: bool,
 }
 
 /// The response to a [`Request`].

@@ -174,8 +174,8 @@ fn body<K>(node: &RulesHandle, label: (&str, &str), report: &Report<K>, describe
         Alert {
             status: if ends_at_ms.is_some() { Status::Resolved } else { Status::Firing },
             fingerprint: format!("{:016x}", xxhash_rust::xxh3::xxh3_64(format!("{labels:?}").as_bytes())),
-            labels,
-            annotations,
+            labels: labels.into(),
+            annotations: annotations.into(),
             starts_at_ms,
             ends_at_ms,
             generator_url: String::new(),

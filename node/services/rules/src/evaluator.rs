@@ -7,6 +7,7 @@
 //! |---|---|---|
 //! | `state` | all replicas | Cursors, alerts, and the commands that change them |
 //! | `scheduler`, `driver`, `slots`, `commit` | the leader | Which groups exist, when and where they run, and committing their results |
+//! | `room` | the leader | How far the alerts of a rule may grow |
 //! | `orphans` | the leader | The alerts of rules that have moved or were removed |
 //! | `outage` | the leader | Which alerts and recording rules wait for their samples after an outage |
 //! | `executor`, `queries`, `writer`, `stale` | any node | The evaluation of one slot |
@@ -25,6 +26,7 @@ mod orphans;
 pub(crate) mod outage;
 mod queries;
 mod restore;
+mod room;
 mod scheduler;
 mod slots;
 mod sources;

@@ -13,5 +13,5 @@ mod usage;
 pub use documents::read_documents;
 pub use leader::{Leader, start};
 pub use requests::{call_alertmanager, call_evaluator, execute_on, serve_remote};
-pub(crate) use requests::{notify_through, outages_seen_by, post_alerts_through, probe_through};
+pub(crate) use requests::{notify_through, outages_seen_by, pool_report_of, post_alerts_through, probe_through};
 pub use state::{Command, WorkspaceState};

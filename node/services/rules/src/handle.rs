@@ -7,6 +7,7 @@ use crate::evaluator::Cache;
 use crate::evaluator::outage::monitor::WriteMonitor;
 use crate::fair_share::{FairShare, Slot};
 use crate::group::Leader;
+use crate::pool::AlertPool;
 use base::config::Address;
 use db_client::leadership::Leaders;
 use db_client::query::Querier;
@@ -34,6 +35,7 @@ pub struct RulesHandle {
     pub(crate) definitions: Arc<RuleDefinitions>,
     leaders: Arc<Leaders<Leader>>,
     notifier: Notifier,
+    alert_pool: AlertPool,
     pub(crate) receiver_routes: ReceiverRoutes,
     pub(crate) rule_cache: Cache,
     pub(crate) write_monitor: WriteMonitor,
@@ -66,6 +68,7 @@ impl RulesHandle {
         D: LocalNode + Metadata + Peers + Messenger + SampleWriter + Querier + UsageNotes + 'static,
     {
         let history = if db.config().replacement.is_some() { ImportedHistory::Nothing } else { ImportedHistory::Complete };
+        let alert_pool = AlertPool::new(db.config());
         let db = || Arc::clone(db);
         Self {
             local: db(),
@@ -78,6 +81,7 @@ impl RulesHandle {
             definitions,
             leaders: Arc::default(),
             notifier: notifier(db(), db()),
+            alert_pool,
             receiver_routes: ReceiverRoutes::default(),
             rule_cache: Cache::default(),
             write_monitor: WriteMonitor::default(),
@@ -104,6 +108,12 @@ impl RulesHandle {
     #[must_use]
     pub fn notifier(&self) -> &Notifier {
         &self.notifier
+    }
+
+    /// The memory for alerts on this node.
+    #[must_use]
+    pub fn alert_pool(&self) -> &AlertPool {
+        &self.alert_pool
     }
 
     /// The workspaces that this node leads.

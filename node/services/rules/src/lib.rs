@@ -5,6 +5,7 @@
 //! | [`group`] | The replicated state of a workspace, its leader, and the requests to it |
 //! | [`evaluator`] | Schedules and evaluates rule groups |
 //! | [`alertmanager`] | Takes alerts and silences, and dispatches notifications |
+//! | [`pool`] | The memory for the alerts of all workspaces |
 //! | [`builtin`] | Installs the alert rules about the cluster itself, and evaluates them locally during an outage |
 //! | [`health`] | Which workspaces fail to evaluate rules or to notify |
 //! | `log` | The log that a workspace's logging configuration names |
@@ -21,5 +22,6 @@ mod handle;
 pub mod health;
 mod log;
 pub mod metrics;
+pub mod pool;
 
 pub use handle::{ImportedHistory, RulesHandle};

@@ -22,6 +22,9 @@ const WAITING: &str = "flotilla_rules_waiting";
 const RETRIES: &str = "flotilla_rule_group_retries_total";
 const WRITE_CONFLICTS: &str = "flotilla_rule_write_conflicts_total";
 const DROPPED_ALERTS: &str = "flotilla_rule_dropped_alerts_total";
+const OMITTED_ALERTS: &str = "flotilla_rule_omitted_alerts";
+const ALERT_MEMORY: &str = "flotilla_alert_memory_bytes";
+const ALERT_MEMORY_LIMIT: &str = "flotilla_alert_memory_limit_bytes";
 
 /// Describes the metrics of this crate.
 pub fn describe() {
@@ -45,6 +48,9 @@ pub fn describe() {
     describe_counter!(RETRIES, "Attempts at a slot that are repeated because a node or shard was unavailable, by workspace.");
     describe_counter!(WRITE_CONFLICTS, "Writes of a repeated slot in which samples were refused, by workspace.");
     describe_counter!(DROPPED_ALERTS, "Alerts of rules that were dropped because of a limit, by workspace.");
+    describe_gauge!(OMITTED_ALERTS, "Results of alerting rules that have no alert for lack of room, by workspace.");
+    describe_gauge!(ALERT_MEMORY, "What the alerts, silences and histories of all workspaces take of the alert pool of this node.");
+    describe_gauge!(ALERT_MEMORY_LIMIT, "The size of the alert pool of this node.");
 }
 
 fn count(name: &'static str, workspace: &str, amount: u64) {
@@ -82,6 +88,15 @@ pub(crate) fn set_rules(workspace: &str, rules: usize) {
 
 pub(crate) fn set_waiting_rules(workspace: &str, rules: usize) {
     gauge!(WAITING, "workspace" => workspace.to_owned()).set(rules as f64);
+}
+
+pub(crate) fn set_omitted_alerts(workspace: &str, alerts: u64) {
+    gauge!(OMITTED_ALERTS, "workspace" => workspace.to_owned()).set(alerts as f64);
+}
+
+pub(crate) fn set_alert_memory(used_bytes: usize, pool_bytes: usize) {
+    gauge!(ALERT_MEMORY).set(used_bytes as f64);
+    gauge!(ALERT_MEMORY_LIMIT).set(pool_bytes as f64);
 }
 
 pub(crate) fn count_skipped(workspace: &str, evaluations: u64) {

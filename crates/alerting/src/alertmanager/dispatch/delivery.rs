@@ -11,6 +11,11 @@ use crate::template::notification::{Alert, Data, Status};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// What templates need for an alert in addition to its text.
+const RENDERING_BYTES_PER_ALERT: usize = 1024;
+/// The texts are in the data of templates, and in a body that grows by doubling.
+const RENDERED_COPIES: usize = 4;
+
 /// Everything that is needed to send a notification. Its indexes refer to the configuration of its dispatcher.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Delivery {
@@ -52,17 +57,23 @@ impl Delivery {
             let (alert, is_firing) = (&stored.alert, self.notification.firing.contains(fingerprint));
             Alert {
                 status: if is_firing { Status::Firing } else { Status::Resolved },
-                labels: (*alert.labels).clone(),
-                annotations: (*alert.annotations).clone(),
+                labels: alert.labels.clone(),
+                annotations: alert.annotations.clone(),
                 starts_at_ms: alert.starts_at_ms,
                 ends_at_ms: (!is_firing).then(|| alert.ends_at_ms.min(self.notification.mark.time_ms)),
-                generator_url: alert.generator_url.clone(),
+                generator_url: String::clone(&alert.generator_url),
                 fingerprint: fingerprint.to_string(),
             }
         };
         let mut alerts: Vec<Alert> = self.alerts.iter().map(convert).collect();
         alerts.sort_by(|a, b| notification_order(&a.labels, &b.labels));
-        Data::new(&self.group.receiver, (*self.group.labels).clone(), alerts, external_url, self.notification.reason.as_str())
+        Data::new(&self.group.receiver, self.group.labels.to_map(), alerts, external_url, self.notification.reason.as_str())
+    }
+
+    /// Estimates the memory that rendering it takes.
+    #[must_use]
+    pub fn rendering_bytes(&self) -> usize {
+        self.alerts.iter().map(|(_, stored)| RENDERING_BYTES_PER_ALERT + RENDERED_COPIES * stored.alert.bytes()).sum()
     }
 
     /// Whether its intent is still in the log.

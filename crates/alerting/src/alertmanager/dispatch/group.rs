@@ -243,7 +243,7 @@ impl Group {
     }
 
     fn log<'a>(&self, state: &'a State, integration: &str) -> Option<&'a Log> {
-        state.groups().get(&self.name.id)?.logs.get(integration)
+        state.groups().get(&self.name.id)?.logs.get(integration).map(Box::as_ref)
     }
 
     /// Returns the last flush that an integration has completed. It needs to hear no more of alerts that were resolved then.

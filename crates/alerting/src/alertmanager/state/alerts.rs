@@ -1,7 +1,7 @@
 //! Applies the commands that change alerts.
 
 use super::{Extension, State, StoredAlert};
-use crate::alertmanager::alert::{Alert, Expiry, Fingerprint, labels_bytes};
+use crate::alertmanager::alert::{Alert, Expiry, Fingerprint};
 use crate::alertmanager::history::{Kind, Subject};
 use crate::alertmanager::limits::{ALERT_BYTES_MAX, ALERTS_BYTES_MAX, ALERTS_MAX};
 use crate::alertmanager::log::Mark;
@@ -22,7 +22,7 @@ impl State {
                 continue;
             }
             dropped += 1;
-            if dropped <= DROPPED_EVENTS_MAX && labels_bytes(&alert.labels) <= ALERT_BYTES_MAX {
+            if dropped <= DROPPED_EVENTS_MAX && alert.labels.bytes() <= ALERT_BYTES_MAX {
                 self.history.record(now_ms, Kind::Dropped, Subject::Alert(alert.labels), "the limit on stored alerts is reached");
             }
         }
@@ -64,8 +64,15 @@ impl State {
             }
     }
 
-    fn store(&mut self, now_ms: Timestamp, fingerprint: Fingerprint, alert: Alert) {
+    fn store(&mut self, now_ms: Timestamp, fingerprint: Fingerprint, mut alert: Alert) {
         let previous = self.alerts.get(&fingerprint).cloned();
+        if let Some(previous) = &previous {
+            self.totals.remove(previous);
+            // The history shares this copy.
+            if previous.alert.labels == alert.labels {
+                alert.labels = previous.alert.labels.clone();
+            }
+        }
         let open = previous.as_ref().filter(|stored| stored.is_open);
         let is_open = !alert.is_resolved(now_ms);
         if !is_open || open.is_none() {
@@ -79,6 +86,7 @@ impl State {
         let received_ms = open.map_or(now_ms, |stored| stored.received_ms);
         let is_late = open.is_some_and(|stored| stored.is_late);
         let stored = StoredAlert { alert, received_ms, updated_ms: now_ms, revision: self.alerts_revision, is_open, is_late };
+        self.totals.add(&stored);
         self.alerts.make_mut().insert(fingerprint, stored.into());
     }
 
@@ -102,7 +110,9 @@ impl State {
     pub(super) fn close(&mut self, now_ms: Timestamp, fingerprint: Fingerprint) {
         let Some(stored) = self.alerts.make_mut().get_mut(&fingerprint) else { return };
         if stored.is_open && stored.alert.is_resolved(now_ms) {
+            self.totals.remove(stored);
             stored.make_mut().is_open = false;
+            self.totals.add(stored);
             self.history.record(now_ms, Kind::Resolved, Subject::Alert(stored.alert.labels.clone()), "its end time has passed");
         }
     }
@@ -113,7 +123,9 @@ impl State {
             return;
         };
         self.close(now_ms, fingerprint);
-        self.alerts.make_mut().remove(&fingerprint);
+        if let Some(removed) = self.alerts.make_mut().remove(&fingerprint) {
+            self.totals.remove(&removed);
+        }
         self.alerts_bytes = self.alerts_bytes.saturating_sub(bytes);
         if self.tombstones.len() < 2 * ALERTS_MAX {
             self.tombstones.make_mut().insert(fingerprint, now_ms);

@@ -32,16 +32,16 @@ impl State {
 
     /// Returns `labels` with the external labels that they lack.
     #[must_use]
-    pub fn with_external_labels(&self, mut labels: BTreeMap<String, String>) -> BTreeMap<String, String> {
-        for (name, value) in self.external_labels.iter().flat_map(|external| external.iter()) {
-            labels.entry(name.clone()).or_insert_with(|| value.clone());
+    pub fn with_external_labels(&self, labels: LabelSet) -> LabelSet {
+        match self.external_labels.as_ref().filter(|external| !external.is_empty()) {
+            Some(external) => LabelSet::from_pairs(external.iter().chain(labels.iter())),
+            None => labels,
         }
-        labels
     }
 
     /// Returns the labels under which the alert of a rule is stored.
     #[must_use]
-    pub fn labels_of_rule_alert(&self, labels: BTreeMap<String, String>) -> BTreeMap<String, String> {
+    pub fn labels_of_rule_alert(&self, labels: LabelSet) -> LabelSet {
         let is_kept = self.alerts.get(&Fingerprint::of(&labels)).is_some_and(|stored| stored.is_fired_by_rule());
         if is_kept { labels } else { self.with_external_labels(labels) }
     }
@@ -51,8 +51,8 @@ impl State {
         let Some(external) = self.external_labels.as_ref().filter(|external| !external.is_empty()) else { return BTreeMap::new() };
         let alias = |(fingerprint, stored): (&Fingerprint, &Shared<StoredAlert>)| {
             let labels = &stored.alert.labels;
-            let has_alias = stored.alert.expiry == Expiry::Rule && external.keys().any(|name| !labels.contains_key(name));
-            has_alias.then(|| (*fingerprint, self.with_external_labels((**labels).clone()).into()))
+            let has_alias = stored.alert.expiry == Expiry::Rule && external.iter().any(|(name, _)| labels.get(name).is_none());
+            has_alias.then(|| (*fingerprint, self.with_external_labels(labels.clone())))
         };
         self.alerts.iter().filter_map(alias).collect()
     }

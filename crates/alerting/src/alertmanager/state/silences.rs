@@ -1,6 +1,7 @@
 //! Applies the commands that change silences.
 
 use super::State;
+use crate::LabelSet;
 use crate::alertmanager::history::{Kind, Subject};
 use crate::alertmanager::limits::SILENCES_MAX;
 use crate::alertmanager::matchers;
@@ -8,7 +9,6 @@ use crate::alertmanager::matchers::format_list;
 use crate::alertmanager::silence::{Silence, SilenceError, SilenceState};
 use model::Timestamp;
 use model::time::format_time;
-use std::collections::BTreeMap;
 
 /// Requests that are remembered. A node repeats a request for a few seconds at most.
 const REQUESTS_MAX: usize = 1024;
@@ -16,7 +16,7 @@ const REQUESTS_MAX: usize = 1024;
 impl State {
     /// Whether one silence has muted an alert from `start_ms` to `end_ms`.
     #[must_use]
-    pub fn was_silenced(&self, labels: &BTreeMap<String, String>, start_ms: Timestamp, end_ms: Timestamp) -> bool {
+    pub fn was_silenced(&self, labels: &LabelSet, start_ms: Timestamp, end_ms: Timestamp) -> bool {
         let mut covering = self.silences.values().filter(|silence| silence.starts_at_ms <= start_ms && end_ms <= silence.ends_at_ms);
         covering.any(|silence| matchers::compile(&silence.matchers).is_ok_and(|compiled| matchers::all_match(&compiled, labels)))
     }

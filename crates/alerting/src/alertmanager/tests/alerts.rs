@@ -4,6 +4,7 @@ use crate::alertmanager::coalesce::{Coalescer, prolongation};
 use crate::alertmanager::history::{Kind, Subject};
 use crate::alertmanager::inhibit::Inhibitor;
 use crate::alertmanager::limits::{ALERT_BYTES_MAX, ALERTS_BYTES_MAX, HISTORY_BYTES_MAX};
+use crate::alertmanager::log::Mark;
 use crate::alertmanager::matchers::all_match;
 use crate::alertmanager::state::{Command, Note, State};
 use proptest::prelude::*;
@@ -23,7 +24,7 @@ fn fingerprints_and_order_are_alertmanagers() {
 
 #[test]
 fn posted_alerts_get_defaults_and_are_validated() {
-    let posted = |text: &str| PostedAlert { labels: (*labels(text)).clone(), ..PostedAlert::default() };
+    let posted = |text: &str| PostedAlert { labels: labels(text), ..PostedAlert::default() };
     let completed = posted("a=1,b=").complete(START, MINUTE).unwrap();
     assert_eq!((completed.labels, completed.starts_at_ms, completed.ends_at_ms), (labels("a=1"), START, START + MINUTE));
     assert_eq!(PostedAlert { ends_at_ms: Some(5), ..posted("a=1") }.complete(START, MINUTE).unwrap().starts_at_ms, 5);
@@ -88,7 +89,43 @@ fn repeated_posts_are_coalesced_and_never_end_early() {
     assert_eq!(only(&state).ends_at_ms, now + 15 * MINUTE, "clients could not post while there was no leader");
 }
 
+#[test]
+fn a_trimmed_history_keeps_its_newest_events_and_the_command_has_golden_bytes() {
+    let mut state = State::default();
+    state.put_alerts(START, (0..10).map(|number| alert(&format!("a={number}"), START, None)));
+    let event_bytes = state.history().memory_bytes() / 10;
+    let command = Command::TrimHistory(state.history().first_within(3 * event_bytes + 1));
+    assert_eq!(serde_json::to_string(&command).unwrap(), r#"{"trim_history":8}"#);
+    for _ in 0..2 {
+        state.apply(START, command.clone());
+        assert_eq!(state.history().events().iter().map(|event| event.sequence).collect::<Vec<_>>(), [8, 9, 10]);
+        assert_eq!(state.history().memory_bytes(), 3 * event_bytes);
+    }
+}
+
 proptest! {
+    /// Steps: 0 posts, 1 fires or resolves by a rule, 2 closes, 3 collects.
+    #[test]
+    fn the_memory_of_a_state_is_that_of_its_checkpoint(steps in prop::collection::vec((0..4u8, 0..3u8, 0..3i64, 0..50usize), 0..40)) {
+        let mut state = State::default();
+        for (now, (step, name, duration, length)) in (START..).zip(steps) {
+            let annotations = labels(&format!("text=x{}", "x".repeat(length)));
+            let posted = Alert { annotations, ..alert(&format!("a={name}"), now, Some(now + duration)) };
+            let alerts = vec![Fingerprint::of(&posted.labels)];
+            let mark = Mark { time_ms: now, revision: state.alerts_revision() };
+            state.apply(now, match step {
+                0 => Command::PutAlerts(vec![posted]),
+                1 => Command::PutAlerts(vec![Alert { expiry: Expiry::Rule, ..posted }]),
+                2 => Command::CloseAlerts(alerts),
+                _ => Command::Collect { alerts, mark, groups: Vec::new() },
+            });
+            let mut decoded: State = serde_json::from_str(&serde_json::to_string(&state).unwrap()).unwrap();
+            decoded.share_texts(Default::default());
+            prop_assert_eq!(decoded.memory(now), state.memory(now));
+            prop_assert_eq!(&decoded, &state);
+        }
+    }
+
     #[test]
     fn the_inhibition_index_equals_a_search_of_all_alerts(specs in prop::collection::vec((0..2u8, 0..2u8, 0..3usize, 0..3i64), 0..10)) {
         let text = "route: {receiver: r}\nreceivers: [{name: r}]\n\

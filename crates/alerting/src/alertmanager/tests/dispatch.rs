@@ -4,7 +4,7 @@ use crate::alertmanager::coalesce::late_extensions;
 use crate::alertmanager::config::{Addition, Config};
 use crate::alertmanager::dispatch::{Delivery, Dispatcher};
 use crate::alertmanager::history::Kind;
-use crate::alertmanager::limits::GROUPS_MAX;
+use crate::alertmanager::limits::{DELIVERING_GROUPS_MAX, GROUPS_MAX};
 use crate::alertmanager::matchers::parse_list;
 use crate::alertmanager::mute::Muter;
 use crate::alertmanager::state::{AttemptResult, Command, Outcome, State};
@@ -117,7 +117,7 @@ impl World {
         let show = |(time_ms, delivery): (i64, Delivery)| {
             let data = delivery.data("");
             let alerts =
-                data.alerts.iter().map(|alert| format!(" {}{}", if alert.ends_at_ms.is_some() { '-' } else { '+' }, alert.labels["n"]));
+                data.alerts.iter().map(|alert| format!(" {}{}", if alert.ends_at_ms.is_some() { '-' } else { '+' }, &alert.labels["n"]));
             format!(
                 "{} {} {:?}{}",
                 (time_ms - START) / SECOND,
@@ -381,6 +381,25 @@ fn an_alert_beyond_the_limit_on_groups_is_sent_once_there_is_room() {
     assert_eq!(world.take(), ["60 0 First +a"]);
 }
 
+#[test]
+fn a_receiver_with_many_groups_gets_them_in_turn_and_delays_no_other_receiver() {
+    let mut world = World::new();
+    world.hanging = vec!["webhook[0]"];
+    let groups = 2 * DELIVERING_GROUPS_MAX + 1;
+    world.apply(Command::PutAlerts((0..groups).map(|n| alert(&format!("g={n}"), START, Some(NEVER))).collect()));
+    world.run_until(1);
+    world.fire("to=two");
+    world.run_until(31);
+    let to_one = |world: &World| world.sent.iter().filter(|(_, delivery)| delivery.group.receiver == "one").count();
+    assert_eq!((to_one(&world), world.sent.len()), (DELIVERING_GROUPS_MAX, DELIVERING_GROUPS_MAX + 2));
+    world.hanging.clear();
+    for delivery in std::mem::take(&mut world.held) {
+        world.finish(&delivery, AttemptResult::Delivered(BTreeMap::new()));
+    }
+    world.run_until(32);
+    assert_eq!((to_one(&world), world.state.groups().len()), (groups, groups + 1));
+}
+
 proptest! {
     /// Steps: 0 fires, 1 resolves, 2 replaces the leader, 3 does so with deliveries in progress.
     #[test]
@@ -416,7 +435,7 @@ proptest! {
             ids.push(&delivery.notification.id);
             prop_assert!(!delivery.notification.firing.is_empty() || !believed.is_empty(), "resolved before firing");
             let alerts = delivery.data("").alerts;
-            believed = alerts.iter().filter(|alert| alert.ends_at_ms.is_none()).map(|alert| alert.labels["n"].clone()).collect();
+            believed = alerts.iter().filter(|alert| alert.ends_at_ms.is_none()).map(|alert| alert.labels["n"].to_owned()).collect();
         }
         prop_assert_eq!(world.sent.len(), ids.len() + lost);
         prop_assert_eq!(world.state.alerts().len(), firing.len());

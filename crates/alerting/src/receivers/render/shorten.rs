@@ -114,7 +114,7 @@ pub(super) fn first_alerts(data: &Data, count: usize, annotation_bytes_max: usiz
     Data {
         receiver: data.receiver.clone(),
         status: data.status,
-        alerts: alerts.map(|alert| Alert { annotations: cut(&alert.annotations), ..alert.clone() }).collect(),
+        alerts: alerts.map(|alert| Alert { annotations: cut(&alert.annotations.to_map()).into(), ..alert.clone() }).collect(),
         notification_reason: data.notification_reason.clone(),
         group_labels: data.group_labels.clone(),
         common_labels: data.common_labels.clone(),

@@ -9,7 +9,7 @@ const SNS: &str = "sigv4: {region: r, access_key: a, secret_key: s}";
 
 fn pods(count: usize, description: &str) -> Vec<Alert> {
     let pod = |n| Alert {
-        annotations: pairs(&[("description", description)]),
+        annotations: pairs(&[("description", description)]).into(),
         ..alert(&[("alertname", "HighLat"), ("pod", &format!("pod-{n:05}")), ("cluster", "eu")])
     };
     (0..count).map(pod).collect()

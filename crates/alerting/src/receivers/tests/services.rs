@@ -33,7 +33,7 @@ fn resolved() -> Vec<Alert> {
 
 fn many(description_bytes: usize) -> Vec<Alert> {
     let annotations = pairs(&[("description", &"d".repeat(description_bytes))]);
-    (0..500).map(|n| Alert { annotations: annotations.clone(), ..alert(&[("pod", &format!("pod-{n}"))]) }).collect()
+    (0..500).map(|n| Alert { annotations: annotations.clone().into(), ..alert(&[("pod", &format!("pod-{n}"))]) }).collect()
 }
 
 fn url(http: &HttpMessage) -> &str {

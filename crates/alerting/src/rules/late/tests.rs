@@ -1,9 +1,13 @@
 use super::{ANNOUNCE_STEP_MS, BRIEF_MS, FiringPeriod, SETTLE_MS, SHOWN_MS_MAX, SlotTiming};
-use crate::rules::{AlertState, Evaluation, Rule, RuleState, Sample, SampleValue, Treatment, parse_file};
+use crate::rules::{AlertLoad, AlertState, Evaluation, Rule, RuleState, Sample, SampleValue, Scope, Treatment, parse_file};
 use model::Labels;
 use proptest::prelude::*;
 
 const INTERVAL_MS: i64 = 10_000;
+
+fn unlimited(treatment_of: &dyn Fn(&Labels) -> Treatment) -> Scope<'_> {
+    Scope { treatment_of, load_max: AlertLoad::UNLIMITED }
+}
 
 fn rule(for_slots: i64) -> Rule {
     let text = format!("groups: [{{name: g, rules: [{{alert: A, expr: x, for: {}s}}]}}]", for_slots * INTERVAL_MS / 1000);
@@ -17,7 +21,7 @@ fn play(state: &mut RuleState, rule: &Rule, condition: &[bool], time_of: impl Fn
         let evaluation =
             Evaluation { time_ms: slot_ms, limit: 0, external_labels: &Labels::empty(), external_url: "", query: &|_| Ok(Vec::new()) };
         let treatment_of = |labels: &Labels| if state.is_due(labels, slot_ms) { Treatment::Evaluate } else { Treatment::Leave };
-        let mut changes = state.evaluate_some(rule, &result, &evaluation, &treatment_of).changes;
+        let mut changes = state.evaluate_some(rule, &result, &evaluation, &unlimited(&treatment_of)).changes;
         let now_ms = time_of(slot_ms);
         state.account_for_timing(&mut changes, SlotTiming { slot_ms, began_ms: now_ms, now_ms, may_repeat: true });
         changes.into_iter().for_each(|change| _ = state.apply(change));
@@ -38,9 +42,9 @@ fn the_limit_counts_the_alerts_of_one_slot() {
     let mut state = RuleState::default();
     state.evaluate(&rule, &[sample("ahead")], &evaluation).changes.into_iter().for_each(|change| _ = state.apply(change));
     let only_behind = |labels: &Labels| if labels.get("job") == Some("behind") { Treatment::Evaluate } else { Treatment::Leave };
-    let outcome = state.evaluate_some(&rule, &[sample("behind")], &evaluation, &only_behind);
+    let outcome = state.evaluate_some(&rule, &[sample("behind")], &evaluation, &unlimited(&only_behind));
     assert!(outcome.error.is_none() && outcome.changes.len() == 1, "{outcome:?}");
-    let outcome = state.evaluate_some(&rule, &[sample("behind"), sample("ahead")], &evaluation, &only_behind);
+    let outcome = state.evaluate_some(&rule, &[sample("behind"), sample("ahead")], &evaluation, &unlimited(&only_behind));
     assert!(outcome.error.is_some() && outcome.changes.is_empty(), "{outcome:?}");
 }
 

@@ -140,7 +140,7 @@ fn labels_and_annotations_are_expanded_and_failures_become_their_text() {
     assert_eq!(run.step(&[sample(&[("__name__", "x"), ("job", "j")], 1.0)]).template_failures, 1);
     assert_eq!(run.alert().labels.to_string(), r#"{alertname="A", level="rule", team="j"}"#);
     let failure = "<error expanding template: error executing template __alert_A: template: __alert_A:1: error calling query: no storage>";
-    assert_eq!(Vec::from_iter(run.alert().annotations.values()), ["", failure]);
+    assert_eq!(Vec::from_iter(run.alert().annotations.iter().map(|(_, text)| text)), ["", failure]);
 }
 
 #[test]
@@ -186,8 +186,8 @@ fn annotations_do_not_use_up_the_limits_of_labels() {
         state.apply(change);
     }
     let is_whole = |alert: &&Alert| alert.labels.get("owner") == alert.labels.get("id") && alert.labels.get("zone") == Some("7");
-    assert_eq!(state.alerts().filter(is_whole).filter(|alert| alert.annotations["a"] == "7").count(), 1200);
-    assert_eq!(state.alerts().filter(|alert| alert.annotations["b"] == "7").count(), 999);
+    assert_eq!(state.alerts().filter(is_whole).filter(|alert| &alert.annotations["a"] == "7").count(), 1200);
+    assert_eq!(state.alerts().filter(|alert| &alert.annotations["b"] == "7").count(), 999);
     assert_eq!(asked.borrow().len(), 1001, "each query runs once");
 
     let costly = r#"'{{ $x := printf "%9999s" "" }}{{ range 1000 }}{{ $y := eq $x $x }}{{ end }}'"#;

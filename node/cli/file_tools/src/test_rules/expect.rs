@@ -23,7 +23,7 @@ fn list(items: impl Iterator<Item = String>) -> String {
 }
 
 pub(super) fn alerts<'a>(case: &'a AlertCase, firing: impl Iterator<Item = &'a Alert>) -> Result<(), Failure> {
-    let mut got: Vec<Described<'_>> = firing.map(|alert| [alert.labels.iter().collect(), borrowed(&alert.annotations).collect()]).collect();
+    let mut got: Vec<Described<'_>> = firing.map(|alert| [alert.labels.iter().collect(), alert.annotations.iter().collect()]).collect();
     let mut expected: Vec<Described<'_>> = Vec::new();
     for alert in &case.exp_alerts {
         let labels = borrowed(&alert.exp_labels).chain([(ALERT_NAME, case.alertname.as_str())]);

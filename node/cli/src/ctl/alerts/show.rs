@@ -1,6 +1,7 @@
 //! Alerts, events and explanations as text.
 
 use crate::ctl::show::aligned;
+use alerting::LabelSet;
 use alerting::alertmanager::view::answers::{Event, ExplainedAlert, ExplainedSilence, Explanation};
 use api_types::alerts::Alert;
 use model::labels::quote;
@@ -20,8 +21,8 @@ pub(in crate::ctl) fn text(value: &Value) -> String {
     }
 }
 
-pub(in crate::ctl) fn labels<'a>(labels: impl IntoIterator<Item = (&'a String, &'a String)>) -> String {
-    let pairs: Vec<_> = labels.into_iter().map(|(name, value)| format!("{}={}", escaped(name), quote(value))).collect();
+pub(in crate::ctl) fn labels<S: AsRef<str>>(labels: impl IntoIterator<Item = (S, S)>) -> String {
+    let pairs: Vec<_> = labels.into_iter().map(|(name, value)| format!("{}={}", escaped(name.as_ref()), quote(value.as_ref()))).collect();
     format!("{{{}}}", pairs.join(", "))
 }
 
@@ -40,7 +41,7 @@ pub(super) fn alerts(alerts: &[Alert]) -> String {
             (true, true) => "active",
         };
         let receivers: Vec<String> = alert.receivers.iter().map(|receiver| escaped(&receiver.name)).collect();
-        let name = alert.labels.get("alertname").map(|name| escaped(name)).unwrap_or_default();
+        let name = alert.labels.get("alertname").map(escaped).unwrap_or_default();
         let others = labels(alert.labels.iter().filter(|(name, _)| *name != "alertname"));
         vec![name, state.to_owned(), escaped(&alert.starts_at), receivers.join(","), others]
     };
@@ -51,10 +52,10 @@ pub(super) fn alerts(alerts: &[Alert]) -> String {
 
 /// The time, the kind and the description of an event.
 fn event(event: &Event) -> Vec<String> {
-    let mut parts = Vec::from_iter(event.labels.as_deref().map(labels));
+    let mut parts = Vec::from_iter(event.labels.as_ref().map(|set| labels(set.iter())));
     if let Some(receiver) = &event.receiver {
         let integration = event.integration.as_ref().map(|name| format!("/{}", escaped(name))).unwrap_or_default();
-        parts.push(format!("{}{integration} {}", escaped(receiver), labels(event.group_labels.as_deref().into_iter().flatten())));
+        parts.push(format!("{}{integration} {}", escaped(receiver), labels(event.group_labels.iter().flat_map(LabelSet::iter))));
     }
     for (name, alerts) in [("alerts", &event.alerts), ("firing", &event.firing), ("resolved", &event.resolved)] {
         parts.extend(alerts.as_ref().filter(|alerts| alerts.count > 0).map(|alerts| format!("{name}: {}", alerts.count)));
@@ -96,7 +97,7 @@ fn explained_alert(alert: &ExplainedAlert) -> String {
         rows.push(("silenced", format!("by {id} until {ends_at} ({created_by}: {comment})")));
     }
     if let Some(inhibition) = &alert.inhibited_by {
-        let source = labels(inhibition.labels.as_deref().into_iter().flatten());
+        let source = labels(inhibition.labels.iter().flat_map(LabelSet::iter));
         rows.push(("inhibited", format!("by {source} through the rule at line {}", inhibition.rule_line)));
     }
     for route in &alert.routes {

@@ -19,6 +19,12 @@ fn put(name: &str, data: &str, is_new: bool) -> MetaCommand {
     MetaCommand::Serve { id: "w".to_owned(), command, token: None, now_ms: 1 }
 }
 
+fn checkpoint_bytes(store: &ShardStore) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    document::read(store, |reader| reader.read_to_end(&mut bytes).map_err(StateMachineError::new)).unwrap().unwrap();
+    bytes
+}
+
 /// Opens a checkpoint as the last release writes it, with the namespace `old` of the workspace `w`.
 fn open_released(store: &ShardStore, data: &str) -> Arc<MetaMachine> {
     let mut state = MetaState { level: LEVEL_SMALL_STATE - 1, ..testing::founded(&[""]) };
@@ -26,7 +32,7 @@ fn open_released(store: &ShardStore, data: &str) -> Arc<MetaMachine> {
     testing::workspace(&mut state, "w", 1);
     state.apply(put("old", data, true));
     let durable = Durable { point: LogPoint { term: 1, leader: ReplicaId(1), index: 1 }, membership: Bytes::new() };
-    document::write(store, || Some((durable, encode(&(&state, &AuditLog::default()))))).unwrap();
+    document::write(store, || Some((durable, encode(&(&state, &AuditLog::default())))), |bytes, writer| writer.write_all(&bytes)).unwrap();
     MetaMachine::open(store.clone(), MetaView::default()).unwrap()
 }
 
@@ -35,7 +41,7 @@ fn has(machine: &MetaMachine, text: &str) -> bool {
 }
 
 fn checkpoint_has(store: &ShardStore, text: &str) -> bool {
-    String::from_utf8_lossy(&document::read(store).unwrap().unwrap().1).contains(text)
+    String::from_utf8_lossy(&checkpoint_bytes(store)).contains(text)
 }
 
 #[test]
@@ -46,7 +52,7 @@ fn c2_contents_leave_the_state_at_level_9_and_survive_checkpoints_and_snapshots(
     let machine = open_released(&store, &old);
     apply(&machine, &put("zeros", &with_zeros, true));
     machine.checkpoint().unwrap();
-    let (state, _): (MetaState, AuditLog) = decode(&document::read(&store).unwrap().unwrap().1).unwrap();
+    let (state, _): (MetaState, AuditLog) = decode(&checkpoint_bytes(&store)).unwrap();
     assert_eq!(state.workspaces["w"].service.rules["old"].data.inline(), Some(old.as_str()), "the last release reads it");
 
     apply(&machine, &MetaCommand::RaiseLevel { level: LEVEL_SMALL_STATE });

@@ -29,7 +29,7 @@ pub fn post_alerts<'a>(
         let (alerts, too_large): (Vec<_>, Vec<_>) = alerts.into_iter().partition(|alert| alert.bytes() <= ALERT_BYTES_MAX);
         metrics::count_rejected(workspace, too_large.len(), 0);
         let invalid = too_large.into_iter().map(|alert| AlertError::TooLarge { bytes: alert.bytes() }).collect();
-        let mut rejected = Rejected { invalid, over_limit: 0 };
+        let mut rejected = Rejected { invalid, ..Rejected::default() };
         for batch in batches(alerts, PostedAlert::bytes) {
             node.messenger.ensure_control_group(workspace).await?;
             let Response::Posted(more) = call_alertmanager(node, workspace, Request::PostAlerts(batch)).await? else {
@@ -37,6 +37,7 @@ pub fn post_alerts<'a>(
             };
             rejected.invalid.extend(more.invalid);
             rejected.over_limit += more.over_limit;
+            rejected.lacks_memory |= more.lacks_memory;
         }
         rejected.invalid.truncate(INVALID_LISTED_MAX);
         if let Some(log) = Log::of(node, workspace) {

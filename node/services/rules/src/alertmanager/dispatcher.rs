@@ -178,6 +178,7 @@ impl Loop {
         let is_idle = state.alerts().is_empty() && state.silences().is_empty();
         let work = move || {
             leader.alertmanager().is_failing.store(loaded.is_failing(&state), Ordering::Relaxed);
+            leader.alertmanager().compiled_bytes.store(loaded.muter(&state, now_ms).silencer.compiled_bytes(now_ms), Ordering::Relaxed);
             (leader.alertmanager().coalescer.lock().due(&state, now_ms), metrics::census(&loaded, &state, groups, now_ms))
         };
         let (extensions, census) = if is_idle { work() } else { task::blocking(work).await.map_err(CallError::unavailable)? };

@@ -92,6 +92,7 @@ pub(super) async fn send(node: &RulesHandle, workspace: &str, message: &mut Mess
 /// Makes the attempt for the leader.
 pub(crate) async fn serve(node: &RulesHandle, workspace: &str, mut request: Request) -> Result<Outcome, CallError> {
     let reached = std::mem::take(&mut request.reached);
+    let mut memory = node.alert_pool().notifications.enter(request.delivery.rendering_bytes()).await;
     let slot = node.notification_slot(workspace).await;
     let record = node.metadata.view().workspace(workspace).ok_or_else(|| CallError::NoWorkspace { workspace: workspace.to_owned() })?;
     let stored = node.metadata.fetch_optional(record.record.service.alert_manager.as_ref()).await.map_err(CallError::unavailable)?;
@@ -101,6 +102,7 @@ pub(crate) async fn serve(node: &RulesHandle, workspace: &str, mut request: Requ
         render(&Loaded::parse(stored.as_ref()).with(additions), &request)
     });
     let mut message = rendered.await.map_err(CallError::unavailable)??;
+    memory.shrink_to(message.memory_bytes());
     let outcome = send(node, workspace, &mut message, &reached).await;
     // The egress policy of this node must not end what the leader may still deliver.
     Ok(Outcome { is_retriable: outcome.is_retriable || outcome.is_unanswered, ..outcome })

@@ -10,6 +10,7 @@ use super::{Loaded, metrics};
 use crate::RulesHandle;
 use crate::detours::{Detours, watch_attempt};
 use crate::group::{Leader, notify_through};
+use crate::pool::WorkTurn;
 use alerting::alertmanager::alert::labels_bytes;
 use alerting::alertmanager::dispatch::Delivery;
 use alerting::alertmanager::route::GroupId;
@@ -79,6 +80,7 @@ struct Prepared {
     destination: Destination,
     _permit: Option<OwnedSemaphorePermit>,
     _turn: Option<Turn>,
+    _memory: WorkTurn,
 }
 
 /// Sends the notifications of one definition during one term.
@@ -277,14 +279,16 @@ impl Sender {
             let permit = timeout_at(deadline.at(), Arc::clone(&requests).acquire_owned()).await.map_err(waited)?.ok();
             // Rendering has its own limits. After a timeout, each flush would repeat the slow message, and the others would fail behind it.
             let began = Instant::now();
+            let mut memory = self.node.alert_pool().notifications.enter(delivery.rendering_bytes()).await;
             let message = self.render(delivery).await?;
+            memory.shrink_to(message.memory_bytes());
             deadline.regular += began.elapsed();
             timeout_at(deadline.at(), self.confirm()).await.map_err(waited)?;
             let destination = Destination::of(key, &message);
             let Some(throttle) = self.throttles.find(destination).filter(|_| turn.is_none()) else {
-                return Ok(Prepared { message, destination, _permit: permit, _turn: turn });
+                return Ok(Prepared { message, destination, _permit: permit, _turn: turn, _memory: memory });
             };
-            drop((message, permit));
+            drop((message, permit, memory));
             deadline.is_throttled = true;
             let limited = |_| Failure::new("timed out while the server limits the rate of notifications", "rateLimited", false);
             turn = Some(timeout_at(deadline.at(), throttle.wait()).await.map_err(limited)?);

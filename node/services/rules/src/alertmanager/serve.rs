@@ -1,15 +1,17 @@
 //! Executes requests on the leader.
 
-use super::{Command, Loaded, Outcome, Query, Rejected, Request, Response, State, definition, metrics};
+use super::{Command, Loaded, Outcome, Query, Rejected, Request, Response, State, admit, definition, metrics};
 use crate::RulesHandle;
 use crate::group::Leader;
 use alerting::alertmanager::alert::PostedAlert;
-use alerting::alertmanager::silence::Silence;
+use alerting::alertmanager::silence::{Silence, SilenceError};
 use alerting::alertmanager::view::{Page, View};
 use base::task;
 use db_client::CallError;
+use meta::LEVEL_ALERT_POOL;
 use model::Timestamp;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// Invalid alerts of one post whose faults are returned.
 pub(super) const INVALID_LISTED_MAX: usize = 10;
@@ -33,7 +35,19 @@ async fn put_silence(
     silence: Silence,
     expected: Option<Vec<u64>>,
 ) -> Result<Response, CallError> {
-    let (memory, silence) = task::blocking(move || (silence.memory_if_large(), silence)).await.map_err(CallError::unavailable)?;
+    let measure = move || (silence.memory_if_large(), silence.compiled_bytes(), silence);
+    let (memory, compiled_bytes, silence) = task::blocking(measure).await.map_err(CallError::unavailable)?;
+    let now_ms = leader.now()?;
+    let held_bytes = leader.read(|state| state.alertmanager.memory(now_ms).silence_bytes) + leader.alertmanager().compiled_bytes();
+    let growth_bytes = silence.memory_bytes() + compiled_bytes;
+    let fits = growth_bytes <= admit::room_bytes(node, leader, held_bytes);
+    let reservation = if fits { admit::reserve(node, leader, held_bytes, growth_bytes).await } else { None };
+    let Some(_reservation) = reservation else {
+        let is_known = node.metadata.view().get().level >= LEVEL_ALERT_POOL;
+        return Ok(Response::SilenceId(Err(if is_known { SilenceError::PoolFull } else { SilenceError::NoMemory })));
+    };
+    // The next tick of the dispatcher corrects this if the silence is not stored.
+    leader.alertmanager().compiled_bytes.fetch_add(compiled_bytes, Ordering::Relaxed);
     let (replaced, command) = (id.clone(), Command::PutSilence { new_id, id, silence, expected });
     let Some(memory) = memory else { return propose(leader, command).await };
     let _turn = leader.alertmanager().large_silence.lock().await;
@@ -63,6 +77,8 @@ async fn post_alerts(node: &RulesHandle, leader: &Arc<Leader>, posted: Vec<Poste
     // A post that is coalesced is acknowledged without an entry, so it is a read.
     leader.confirm().await?;
     let ((state, now_ms), this) = (snapshot(leader)?, Arc::clone(leader));
+    let held_bytes = state.memory(now_ms).posted_bytes;
+    let room_bytes = admit::room_bytes(node, leader, held_bytes);
     let sorted = task::blocking(move || {
         let (mut valid, mut invalid) = (Vec::new(), Vec::new());
         for alert in posted {
@@ -74,14 +90,21 @@ async fn post_alerts(node: &RulesHandle, leader: &Arc<Leader>, posted: Vec<Poste
         let (received, resolved) = (valid.len(), valid.iter().filter(|alert| alert.is_resolved(now_ms)).count());
         let changed = this.alertmanager().coalescer.lock().filter(&state, now_ms, valid);
         metrics::count_received(this.workspace(), received - resolved, resolved, received - changed.len());
-        (changed, invalid)
+        (admit::select_fitting(&state, changed, room_bytes), invalid)
     });
-    let (changed, mut invalid) = sorted.await.map_err(CallError::unavailable)?;
-    let outcome = if changed.is_empty() { Outcome::Done } else { leader.propose_alertmanager(Command::PutAlerts(changed)).await? };
-    let over_limit = if let Outcome::Dropped(count) = outcome { count } else { 0 };
+    let (fitting, mut invalid) = sorted.await.map_err(CallError::unavailable)?;
+    let mut over_limit = fitting.refused;
+    if !fitting.alerts.is_empty() {
+        // The sender repeats the request, which then finds less room.
+        let taken = || CallError::unavailable("other alerts have taken the memory for the posted ones");
+        let _reservation = admit::reserve(node, leader, held_bytes, fitting.growth_bytes).await.ok_or_else(taken)?;
+        if let Outcome::Dropped(count) = leader.propose_alertmanager(Command::PutAlerts(fitting.alerts)).await? {
+            over_limit += count;
+        }
+    }
     metrics::count_rejected(leader.workspace(), invalid.len(), over_limit);
     invalid.truncate(INVALID_LISTED_MAX);
-    Ok(Rejected { invalid, over_limit })
+    Ok(Rejected { invalid, over_limit, lacks_memory: fitting.refused > 0 })
 }
 
 async fn read(node: &RulesHandle, leader: &Arc<Leader>, query: Query) -> Result<Response, CallError> {

@@ -108,7 +108,7 @@ pub async fn send(
     let (id, now_ms) = (format!("{:032x}", rand::rng().random::<u128>()), node.local.clock().now_ms());
     let data = data(name, labels, &external_url(node, workspace), now_ms);
     // Services drop duplicates by the group key, and a test must not touch the incident of a real group.
-    let group_key = format!("test/{id}:{}", format_labels(&data.group_labels));
+    let group_key = format!("test/{id}:{}", format_labels(&data.group_labels.clone().into()));
     let (test, deadline) = (Arc::new(Test { loaded, receiver, id, group_key, data, now_ms }), Instant::now() + TIMEOUT);
     let results = stream::iter(names.into_iter().enumerate()).map(|(index, integration)| {
         let attempt = timeout_at(deadline, attempt(node, workspace, Arc::clone(&test), index));
@@ -126,8 +126,8 @@ fn data(receiver: &str, mut labels: KeyValues, external_url: &str, now_ms: i64) 
     let description = format!("A user has asked to test the receiver {receiver}. No action is needed.");
     let annotations = [("summary".to_owned(), "Test notification".to_owned()), ("description".to_owned(), description)].into();
     let alert = Alert {
-        fingerprint: Fingerprint::of(&labels).to_string(),
-        labels: labels.clone(),
+        fingerprint: Fingerprint::of(&labels.clone().into()).to_string(),
+        labels: labels.clone().into(),
         annotations,
         starts_at_ms: now_ms,
         generator_url: external_url.to_owned(),

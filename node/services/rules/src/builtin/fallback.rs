@@ -119,7 +119,7 @@ impl Fallback {
         self.outages.observe(&self.firing, Instant::now(), node.local.clock().now_ms());
         let Some(report) = self.outages.report(Duration::ZERO, Instant::now()) else { return };
         let known: BTreeMap<Labels, KeyValues> =
-            self.states.values().flat_map(RuleState::alerts).map(marked).map(|alert| (alert.labels, alert.annotations)).collect();
+            self.states.values().flat_map(RuleState::alerts).map(marked).map(|alert| (alert.labels, alert.annotations.to_map())).collect();
         let describe = |labels: &Labels| (pairs(labels), known.get(labels).cloned().unwrap_or_default());
         if emergency::send(node, url.expose(), MARK, &report, describe).await {
             self.outages.delivered(report, Instant::now());
@@ -166,7 +166,8 @@ impl Watchdog {
 }
 
 async fn last_slot(node: &Arc<RulesHandle>, interval: Duration) -> Check {
-    let request = Request { groups: Some(vec![GroupId { namespace: NAMESPACE.to_owned(), name: GROUP.to_owned() }]), has_alerts: false };
+    let request =
+        Request { groups: Some(vec![GroupId { namespace: NAMESPACE.to_owned(), name: GROUP.to_owned() }]), has_alerts: false, page: None };
     match timeout(interval, Box::pin(call_evaluator(node, WorkspaceId::SYSTEM, request))).await {
         Ok(Ok(response)) => Check::Slot(response.groups.first().and_then(|status| status.slot_ms)),
         _ => Check::NoAnswer,
@@ -177,7 +178,7 @@ async fn last_slot(node: &Arc<RulesHandle>, interval: Duration) -> Check {
 async fn post(node: &Arc<RulesHandle>, alerts: Vec<Alert>, now_ms: Timestamp, interval: Duration) {
     let valid_ms = i64::try_from(interval.as_millis()).unwrap_or(i64::MAX).saturating_mul(VALID_INTERVALS);
     let posted = |alert: Alert| PostedAlert {
-        labels: pairs(&alert.labels),
+        labels: (&alert.labels).into(),
         annotations: alert.annotations,
         generator_url: String::new(),
         starts_at_ms: alert.lifecycle.fired_at_ms,

@@ -35,7 +35,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(10);
 /// After so many evaluations in a row that took longer than the interval, a group counts as unable to catch up.
 const OVERRUNS_MAX: u32 = 3;
 /// A longer link to an expression is left out, because every alert carries it.
-const GENERATOR_URL_BYTES_MAX: usize = 8 << 10;
+pub(super) const GENERATOR_URL_BYTES_MAX: usize = 8 << 10;
 
 #[derive(Debug)]
 pub(super) struct Driver {
@@ -53,6 +53,8 @@ pub(super) struct Driver {
     /// The definition whose keys the stored alerts have.
     aligned: Option<Arc<Group>>,
     overruns: u32,
+    /// Whether the last attempt left alerts out, or had more than another node may add. The next one then runs on the leader.
+    lacks_room: bool,
     /// How many slots this driver has committed in which no rule was skipped or behind.
     complete_slots: u64,
     /// When the evaluation of the current slot was first attempted.
@@ -94,6 +96,7 @@ impl Driver {
             committed_version: None,
             aligned: None,
             overruns: 0,
+            lacks_room: false,
             complete_slots: 0,
             attempted_ms: None,
             sent,
@@ -188,8 +191,12 @@ impl Driver {
         let groups = &self.leader.evaluator().groups;
         let before = groups.lock().get(&self.id).map(|running| Arc::clone(&running.progress)).unwrap_or_default();
         let after = Arc::new(change(&before));
+        let has_omitted = before.omitted_alerts() > 0 || after.omitted_alerts() > 0;
         if let Some(running) = groups.lock().get_mut(&self.id) {
             running.progress = after;
+        }
+        if has_omitted {
+            metrics::set_omitted_alerts(self.leader.workspace(), self.leader.evaluator().omitted_alerts());
         }
     }
 }

@@ -1,18 +1,21 @@
 //! Evaluates one slot of one rule group, on any node.
 
+mod admit;
 mod inherit;
+mod templates;
 
 use super::outage::RuleTurn;
 use super::queries::{Failure, Querier};
 use super::restore::Restoration;
+use super::room;
 use super::stale::{Tracker, read_live_series};
-use super::state::{Cursor, GroupId, SharedAlerts, bytes_around};
+use super::state::{Cursor, GroupId, SharedAlerts};
 use super::status::RuleStats;
 use super::writer::Writer;
 use crate::RulesHandle;
-use crate::log::{Level, Log};
-use alerting::rules::{Change, Evaluation, Outcome, Rule, RuleKind, RuleState, Sample, Treatment};
-use alerting::template::QUERIES_MAX;
+use crate::group::Leader;
+use crate::pool::{Reservation, WorkTurn};
+use alerting::rules::{AlertLoad, Change, Outcome, RuleKind, RuleState, Sample};
 use db_client::Workspace;
 use meta::service::DefinitionVersion;
 use model::Labels;
@@ -20,7 +23,6 @@ use model::time::duration;
 use rule_definitions::definition::{self, Group, Output};
 use rule_definitions::settings;
 use serde::{Deserialize, Serialize};
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,11 +32,6 @@ use tokio::time::Instant;
 const DEFINITION_TIMEOUT: Duration = Duration::from_secs(2);
 /// The result of a recording rule is labelled on the reactor up to this many series.
 const INLINE_SERIES_MAX: usize = 500;
-/// The largest alert. Even if every byte is escaped, it fits into a log entry.
-const ALERT_BYTES_MAX: usize = 512 << 10;
-/// The most samples of the queries in the labels of one rule in one slot, and their deepest nesting. The annotations have as many again.
-const TEMPLATE_SAMPLES_MAX: usize = 100_000;
-const TEMPLATE_ROUNDS_MAX: usize = 8;
 
 /// One slot of one group, which a leader gives to any node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -69,8 +66,15 @@ pub struct Task {
     pub(super) inheriting: BTreeSet<usize>,
     /// By rule key.
     pub(super) alerts: BTreeMap<u64, SharedAlerts>,
-    /// By how much the alerts may grow.
+    /// By how much the stored size of the alerts may grow on another node than the leader.
     pub(super) alerts_room_bytes: usize,
+    /// The memory that the alerts of a rule may add there. If they need more, the node stops, and the leader repeats the slot itself.
+    /// Leaders of 0.4.0 do not set it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) growth_bytes_max: Option<usize>,
+    /// Set if the leader runs the task.
+    #[serde(skip)]
+    pub(super) leader: Option<Arc<Leader>>,
     pub(super) external_url: String,
 }
 
@@ -103,6 +107,9 @@ pub enum TaskResult {
 pub struct RuleResult {
     pub(super) changes: Vec<Change>,
     pub(super) stats: RuleStats,
+    /// The memory for the changes, until they are committed.
+    #[serde(skip)]
+    pub(super) reservation: Option<Arc<Reservation>>,
 }
 
 /// What a node keeps of the slot of a group that it evaluated last.
@@ -167,7 +174,9 @@ async fn evaluate(node: &RulesHandle, workspace: &Arc<Workspace>, group: &Arc<Gr
         &group.definition,
     );
     let querier = querier.with_barriers(&writer.barriers);
-    let mut run = Run { node, workspace, group, task, querier, room_bytes: task.alerts_room_bytes, turn: None };
+    let room_bytes = task.alerts_room_bytes;
+    let load_max = AlertLoad::default();
+    let mut run = Run { node, workspace, group, task, querier, room_bytes, load_max, work: WorkTurn::default(), turn: None };
     let mut results = vec![RuleResult::default(); group.compiled.len()];
     for (place, &index) in group.stages.iter().flat_map(|stage| stage.iter().enumerate()) {
         // A stage reads the results of the earlier ones.
@@ -189,7 +198,10 @@ async fn evaluate(node: &RulesHandle, workspace: &Arc<Workspace>, group: &Arc<Gr
             }
             continue;
         }
-        match run.rule(index, &mut durations[index], result).await {
+        let evaluated = run.rule(index, &mut durations[index], result).await;
+        let work = std::mem::take(&mut run.work);
+        match evaluated {
+            Ok(_) if task.growth_bytes_max.is_some() && !result.stats.omissions.is_empty() => return Ok(results),
             Ok(Outcome { samples, stale, .. }) => {
                 result.stats.samples_written = samples.len() as u64;
                 let ended = match run.series_of_some_alerts(index, &result.changes) {
@@ -201,6 +213,9 @@ async fn evaluate(node: &RulesHandle, workspace: &Arc<Workspace>, group: &Arc<Gr
                 };
                 result.stats.duration = began.elapsed();
                 writer.push(index, samples, ended).await?;
+                if work.is_large() {
+                    writer.flush().await?;
+                }
             }
             Err(Failure::Rule { reason }) => {
                 tracker.keep(index);
@@ -219,25 +234,18 @@ async fn evaluate(node: &RulesHandle, workspace: &Arc<Workspace>, group: &Arc<Gr
     Ok(results)
 }
 
-/// The results of the queries in templates, by their text.
-type TemplateQueries = BTreeMap<String, Result<Vec<Sample>, String>>;
-
-/// An alerting rule with its alerts and the result of its query.
-#[derive(Clone)]
-struct Expansion {
-    rule: Arc<Rule>,
-    alerts: Arc<RuleState>,
-    samples: Arc<[Sample]>,
-}
-
 struct Run<'a> {
     node: &'a RulesHandle,
     workspace: &'a Arc<Workspace>,
     group: &'a Arc<Group>,
     task: &'a Task,
     querier: Querier<'a>,
-    /// By how much the alerts may still grow.
+    /// What is left of [`Task::alerts_room_bytes`].
     room_bytes: usize,
+    /// How far the alerts of the current rule may grow.
+    load_max: AlertLoad,
+    /// The temporary memory of the current rule.
+    work: WorkTurn,
     /// That of the current rule.
     turn: Option<&'a RuleTurn>,
 }
@@ -254,9 +262,7 @@ impl Run<'_> {
     /// Evaluates one rule and returns what to write.
     async fn rule(&mut self, index: usize, query_time: &mut Duration, result: &mut RuleResult) -> Result<Outcome, Failure> {
         let (rule, compiled) = (&self.group.definition.rules[index], &self.group.compiled[index]);
-        let queried = self.querier.run(&compiled.text, &compiled.expr, *query_time).await;
-        (*query_time, result.stats.samples_read) = (queried.duration, queried.samples_read);
-        let samples = queried.samples?;
+        let mut samples = self.query(index, query_time, &mut result.stats).await?;
         if rule.kind == RuleKind::Recording {
             let (group, is_small) = (Arc::clone(self.group), samples.len() <= INLINE_SERIES_MAX);
             let record = move || group.definition.rules[index].record(samples, group.definition.limit);
@@ -267,15 +273,33 @@ impl Run<'_> {
         if samples.is_empty() && alerts.is_empty() {
             return Ok(Outcome::default());
         }
+        let queue = &self.node.alert_pool().evaluations;
+        let work_bytes = admit::work_bytes(&alerts, &samples);
+        if let Some(work) = queue.try_enter(work_bytes) {
+            self.work = work;
+        } else {
+            // Nothing bounds the results of the rules that wait, so the query runs again.
+            drop(samples);
+            self.work = queue.enter(work_bytes).await;
+            samples = self.query(index, query_time, &mut result.stats).await?;
+        }
+        self.load_max = self.load_max_of(index, &alerts);
         let mut outcome = self.restoring_transition(index, &alerts, samples.into(), *query_time, &mut result.stats).await?;
         if let Some(error) = outcome.error.as_ref().filter(|_| outcome.changes.is_empty()) {
             return Err(Failure::rule(error));
         }
-        self.reserve(&alerts, &outcome.changes)?;
-        inherit::settle(&alerts, &mut outcome.changes);
-        result.changes = std::mem::take(&mut outcome.changes);
-        result.stats.error = outcome.error.take().map(|error| error.to_string());
+        self.admit(index, &alerts, std::mem::take(&mut outcome.changes), result).await?;
+        inherit::settle(&alerts, &mut result.changes);
+        result.stats.error = outcome.error.take().map(|error| error.to_string()).or_else(|| room::explain(outcome.omissions));
         Ok(outcome)
+    }
+
+    async fn query(&self, index: usize, query_time: &mut Duration, stats: &mut RuleStats) -> Result<Vec<Sample>, Failure> {
+        let compiled = &self.group.compiled[index];
+        let queried = self.querier.run(&compiled.text, &compiled.expr, *query_time).await;
+        *query_time = queried.duration;
+        stats.samples_read += queried.samples_read;
+        queried.samples
     }
 
     /// Computes the changes of a rule's alerts, and again if some of the new ones continue those of Prometheus.
@@ -303,109 +327,4 @@ impl Run<'_> {
         changes.append(&mut outcome.changes);
         Ok(Outcome { changes, ..outcome })
     }
-
-    /// Computes the changes of a rule's alerts. The queries of labels run first, so that those of annotations cannot crowd them out.
-    async fn transition(
-        &self,
-        rule: &Rule,
-        alerts: &Arc<RuleState>,
-        samples: Arc<[Sample]>,
-        query_time: Duration,
-        stats: &mut RuleStats,
-    ) -> Result<Outcome, Failure> {
-        let mut known = TemplateQueries::new();
-        let expansion = |rule| Expansion { rule: Arc::new(rule), alerts: Arc::clone(alerts), samples: Arc::clone(&samples) };
-        if let Some(labels) = rule.may_query().then(|| rule.without_annotations()).filter(Rule::may_query) {
-            self.expand(&expansion(labels), &mut known, query_time, stats).await?;
-        }
-        let outcome = self.expand(&expansion(rule.clone()), &mut known, query_time, stats).await?;
-        if let Some(log) = Log::of(self.node, &self.workspace.record.id).filter(|_| outcome.template_failures > 0) {
-            let text = format!("Expanding alert template failed, name={}, count={}", rule.name, outcome.template_failures);
-            log.ruler(Level::Warn, text, &self.task.group.log_fields(&rule.name));
-        }
-        Ok(outcome)
-    }
-
-    /// Templates are synchronous and queries are not, so the templates are expanded again until they ask for no query whose result is
-    /// still unknown. The limits apply to the queries that are added to `known`.
-    async fn expand(
-        &self,
-        expansion: &Expansion,
-        known: &mut TemplateQueries,
-        query_time: Duration,
-        stats: &mut RuleStats,
-    ) -> Result<Outcome, Failure> {
-        let settings = settings::of(&self.node.definitions, self.workspace).await.map_err(Failure::unavailable)?;
-        let (queries_max, mut samples_held, mut rounds) = (known.len() + QUERIES_MAX, 0, 0);
-        loop {
-            let (Expansion { rule, alerts, samples }, settings, results) =
-                (expansion.clone(), Arc::clone(&settings), std::mem::take(known));
-            let (time_ms, limit, external_url) = (self.task.slot.slot_ms, self.group.definition.limit, self.task.external_url.clone());
-            let slot = self.node.rule_templates.acquire(&self.workspace.record.id).await;
-            let turn = self.turn.cloned();
-            let expand = move || {
-                let (_slot, wanted) = (slot, RefCell::new(BTreeSet::new()));
-                let query = |text: &str| look_up(&results, &mut wanted.borrow_mut(), queries_max, text);
-                let external_labels = &settings.external_labels;
-                let evaluation = Evaluation { time_ms, limit, external_labels, external_url: &external_url, query: &query };
-                let outcome =
-                    alerts.evaluate_some(&rule, &samples, &evaluation, &|labels| treatment(turn.as_ref(), &alerts, labels, time_ms));
-                (outcome, wanted.into_inner(), results)
-            };
-            let (outcome, wanted, returned) = base::task::evaluating(expand).await.map_err(Failure::unavailable)?;
-            (*known, rounds) = (returned, rounds + 1);
-            if wanted.is_empty() || rounds > TEMPLATE_ROUNDS_MAX || samples_held > TEMPLATE_SAMPLES_MAX {
-                return Ok(outcome);
-            }
-            for text in wanted {
-                let queried = self.querier.run_text(&text, query_time).await;
-                stats.samples_read += queried.samples_read;
-                match queried.samples {
-                    Err(unavailable @ Failure::Unavailable { .. }) => return Err(unavailable),
-                    result => {
-                        samples_held += result.as_ref().map_or(0, Vec::len);
-                        known.insert(text, result.map_err(|failure| failure.to_string()));
-                    }
-                }
-                if samples_held > TEMPLATE_SAMPLES_MAX {
-                    break;
-                }
-            }
-        }
-    }
-
-    /// Takes the growth of a rule's alerts from the room of the workspace.
-    fn reserve(&mut self, alerts: &RuleState, changes: &[Change]) -> Result<(), Failure> {
-        let (mut freed, mut added) = (0, 0);
-        for (before, after) in changes.iter().map(|change| bytes_around(alerts, change)) {
-            if after > ALERT_BYTES_MAX {
-                return Err(Failure::rule(format_args!("an alert has {after} bytes, which exceeds the limit of {ALERT_BYTES_MAX}")));
-            }
-            (freed, added) = (freed + before, added + after);
-        }
-        let limit = super::state::ALERTS_BYTES_MAX;
-        let exceeded = || Failure::rule(format_args!("the alerts of the workspace would exceed the limit of {limit} bytes"));
-        self.room_bytes = (self.room_bytes + freed).checked_sub(added).ok_or_else(exceeded)?;
-        Ok(())
-    }
-}
-
-fn treatment(turn: Option<&RuleTurn>, alerts: &RuleState, labels: &Labels, slot_ms: model::Timestamp) -> Treatment {
-    let Some(turn) = turn else { return Treatment::Evaluate };
-    let Some(turn) = turn.of(labels).filter(|_| alerts.is_due(labels, slot_ms)) else { return Treatment::Leave };
-    let fired_ms = turn.keeps_fired_by_ms.and_then(|_| alerts.find(labels)?.lifecycle.fired_at_ms);
-    if fired_ms.is_some() && fired_ms <= turn.keeps_fired_by_ms { Treatment::Keep } else { Treatment::Evaluate }
-}
-
-/// Returns the result of a template's query, or adds the query to `wanted`. The error stays only if it is never run.
-fn look_up(known: &TemplateQueries, wanted: &mut BTreeSet<String>, queries_max: usize, text: &str) -> Result<Vec<Sample>, String> {
-    if let Some(result) = known.get(text) {
-        return result.clone();
-    }
-    if known.len() + wanted.len() < queries_max {
-        wanted.insert(text.to_owned());
-    }
-    Err(format!(
-        "the labels or annotations of a rule may run {QUERIES_MAX} queries, at most {TEMPLATE_ROUNDS_MAX} in one template, that return {TEMPLATE_SAMPLES_MAX} samples"
-    ))
 }

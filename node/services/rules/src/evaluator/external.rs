@@ -373,7 +373,7 @@ mod tests {
         let mut state = RuleState::default();
         state.apply(Change::Put(Alert {
             labels: Labels::from_pairs([("a", "b")]),
-            annotations: BTreeMap::new(),
+            annotations: Default::default(),
             value_bits: 0,
             lifecycle,
         }));

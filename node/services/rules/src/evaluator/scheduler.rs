@@ -52,6 +52,11 @@ impl Volatile {
         self.groups.lock().values().map(waiting).sum()
     }
 
+    /// The results of all rules that have no alert for lack of room.
+    pub(super) fn omitted_alerts(&self) -> u64 {
+        self.groups.lock().values().map(|group| group.progress.omitted_alerts()).sum()
+    }
+
     /// Whether a rule has waited for samples for longer than senders usually lag.
     pub(crate) fn is_waiting(&self) -> bool {
         self.groups.lock().values().any(|group| group.progress.is_overdue)
@@ -111,6 +116,7 @@ impl Drop for RuleCount<'_> {
     fn drop(&mut self) {
         metrics::set_rules(self.0, 0);
         metrics::set_waiting_rules(self.0, 0);
+        metrics::set_omitted_alerts(self.0, 0);
     }
 }
 
@@ -167,7 +173,7 @@ async fn follow_external_labels(
     let are_added = !node.local.config().legacy.alerts_without_external_labels;
     let labels = settings.external_labels.iter().filter(|(_, value)| are_added && !value.is_empty());
     let labels: BTreeMap<String, String> = labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-    if leader.read(|state| state.alertmanager.external_labels().is_some_and(|stored| **stored == labels)) {
+    if leader.read(|state| state.alertmanager.external_labels().is_some_and(|stored| stored.to_map() == labels)) {
         return Ok(());
     }
     if let Err(error) = propose(leader, Command::SetExternalLabels { revision, labels }).await {

@@ -1,6 +1,7 @@
 //! The replicated state of a workspace's rule groups.
 
 mod handover;
+mod load;
 mod publish;
 #[cfg(test)]
 mod tests;
@@ -15,13 +16,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The size of a workspace's alerts at which rules that would add to it fail.
+/// The size of a workspace's alerts up to which rules add to them.
 pub(super) const ALERTS_BYTES_MAX: usize = 64 << 20;
 /// The size at which `apply` drops what would add to it. Only groups that grow at the same time get from the first limit to this one.
 const ALERTS_BYTES_HARD_MAX: usize = 96 << 20;
-/// What an alert, and each of its labels and annotations, count for in addition to their text.
-const ALERT_OVERHEAD_BYTES: usize = 200;
-const PAIR_OVERHEAD_BYTES: usize = 8;
 
 /// Names a rule group within its workspace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -46,7 +44,7 @@ impl GroupId {
 pub struct State {
     /// The newest revision of the meta state whose definitions a leader has acted on.
     pub(super) revision: u64,
-    /// The size of all alerts, as [`alert_bytes`] counts it.
+    /// The size of all alerts, as [`alerting::rules::AlertLoad::stored_bytes`] counts it.
     pub(super) alerts_bytes: usize,
     /// By namespace and name.
     groups: BTreeMap<String, BTreeMap<String, GroupState>>,
@@ -365,7 +363,7 @@ impl GroupState {
 impl RuleAlerts {
     fn change(&mut self, change: Change, bytes: &mut usize, publication: &mut Publication) {
         let alerts = Arc::make_mut(&mut self.alerts.0);
-        let (before, after) = bytes_around(alerts, &change);
+        let [before, after] = alerts.load_around(&change).map(|load| load.stored_bytes);
         let total = bytes.saturating_sub(before) + after;
         if after > before && total > ALERTS_BYTES_HARD_MAX {
             publication.dropped += 1;
@@ -379,22 +377,6 @@ impl RuleAlerts {
             publication.refresh(alert, &self.generator_url);
         }
     }
-}
-
-/// Returns the size of the alert that `change` concerns, before and after the change.
-pub(super) fn bytes_around(alerts: &RuleState, change: &Change) -> (usize, usize) {
-    let stored = |key| alerts.get(key).map_or(0, |alert| alert_bytes(alert, &alert.annotations));
-    match change {
-        Change::Put(alert) => (stored(alert.key()), alert_bytes(alert, &alert.annotations)),
-        Change::Annotations { key, annotations } => (stored(*key), alerts.get(*key).map_or(0, |alert| alert_bytes(alert, annotations))),
-        Change::Remove { key } => (stored(*key), 0),
-        Change::Lifecycle { .. } | Change::Value { .. } => (0, 0),
-    }
-}
-
-fn alert_bytes(alert: &Alert, annotations: &BTreeMap<String, String>) -> usize {
-    let pairs = alert.labels.iter().chain(annotations.iter().map(|(name, text)| (name.as_str(), text.as_str())));
-    ALERT_OVERHEAD_BYTES + pairs.map(|(name, text)| PAIR_OVERHEAD_BYTES + name.len() + text.len()).sum::<usize>()
 }
 
 pub(crate) fn apply(state: &mut WorkspaceState, now_ms: Timestamp, command: Command) -> Outcome {

@@ -5,7 +5,8 @@ use super::scheduler::Running;
 use super::state::{GroupId, RuleAlerts};
 use crate::RulesHandle;
 use crate::group::Leader;
-use alerting::rules::{Alert, AlertState};
+use alerting::alertmanager::limits::BATCH_BYTES;
+use alerting::rules::{Alert, AlertState, Omissions};
 use db_client::CallError;
 use model::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,32 @@ pub struct Request {
     pub groups: Option<Vec<GroupId>>,
     /// Whether the pending and firing alerts are wanted.
     pub has_alerts: bool,
+    /// Which of them. Without it, all come in one response. Leaders of 0.4.0 ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub page: Option<AlertPage>,
+}
+
+/// A part of the alerts of some groups, which are listed by group, by the key of their rule and by their own key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AlertPage {
+    /// The first alerts, and the status of all groups.
+    First,
+    /// The next alerts, from a position in the first group. The response ends with the last group that it has alerts of.
+    From {
+        /// The key of the rule.
+        rule: u64,
+        /// The key of the alert.
+        alert: u64,
+    },
+}
+
+/// The alerts that did not fit into a response.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RemainingAlerts {
+    /// The groups of the response that are complete.
+    pub complete_groups: usize,
+    /// Asks for the others.
+    pub request: Request,
 }
 
 /// The response to a [`Request`].
@@ -27,6 +54,9 @@ pub struct Request {
 pub struct Response {
     /// In the order of the request.
     pub groups: Vec<GroupStatus>,
+    /// Set if a page is full.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remaining: Option<RemainingAlerts>,
 }
 
 /// The status of one group. Times and costs are those of the last slot that the current leader has committed.
@@ -45,6 +75,23 @@ pub struct GroupStatus {
     pub rules: BTreeMap<u64, RuleStatus>,
 }
 
+impl GroupStatus {
+    /// Adds the alerts that a later page has of this group.
+    pub fn add_alerts(&mut self, page: Self) {
+        for (key, rule) in page.rules.into_iter().filter(|(_, rule)| !rule.alerts.is_empty()) {
+            self.rules.entry(key).or_default().alerts.extend(rule.alerts);
+        }
+    }
+
+    /// Orders the alerts of each rule by their labels. A leader that ignores pages repeats alerts, so each is kept once.
+    pub fn sort_alerts(&mut self) {
+        for rule in self.rules.values_mut() {
+            rule.alerts.sort_unstable_by(|a, b| a.labels.cmp(&b.labels));
+            rule.alerts.dedup_by(|a, b| a.labels == b.labels);
+        }
+    }
+}
+
 /// The status of one rule.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RuleStatus {
@@ -52,7 +99,7 @@ pub struct RuleStatus {
     pub stats: Option<RuleStats>,
     /// The greatest state of its alerts, if it has any.
     pub state: Option<AlertState>,
-    /// Its pending and firing alerts, ordered by their labels.
+    /// Its pending and firing alerts. Those of one response are ordered by their labels.
     pub alerts: Vec<Alert>,
     /// What it waits for after an outage, with all or some of its alerts.
     #[serde(default)]
@@ -76,6 +123,9 @@ pub struct RuleStats {
     pub samples_read: u64,
     /// The samples that it produced, without stale markers.
     pub samples_written: u64,
+    /// What it left out for lack of room. The error then says so.
+    #[serde(default, skip_serializing_if = "Omissions::is_empty")]
+    pub omissions: Omissions,
 }
 
 /// What the leader knows of a group beyond its replicated state.
@@ -116,7 +166,7 @@ impl Progress {
         let stats: BTreeMap<u64, RuleStats> = pass.stats.into_iter().filter_map(newest).collect();
         // An alert keeps its value while its rule fails or is skipped, and while it fires only because of `keep_firing_for`.
         let is_kept = |(rule, key): (u64, u64)| {
-            let has_failed = stats.get(&rule).is_some_and(|stats| stats.error.is_some() || stats.is_skipped);
+            let has_failed = stats.get(&rule).is_some_and(|stats| stats.error.is_some() && stats.omissions.is_empty() || stats.is_skipped);
             let alert = rules.get(&rule).and_then(|rule| rule.alerts.0.get(key));
             alert.is_some_and(|alert| pass.is_partial || has_failed || alert.lifecycle.keep_firing_since_ms.is_some())
         };
@@ -134,19 +184,42 @@ impl Progress {
         }
     }
 
-    fn status(&self, alerts: &BTreeMap<u64, RuleAlerts>, has_alerts: bool) -> GroupStatus {
+    pub(super) fn omitted_alerts(&self) -> u64 {
+        self.stats.values().map(|stats| stats.omissions.alerts).sum()
+    }
+
+    /// Adds the alerts of `page` to `status` until they have used up `bytes_left`. Returns the next page if any remain.
+    fn list_alerts(
+        &self,
+        alerts: &BTreeMap<u64, RuleAlerts>,
+        page: AlertPage,
+        bytes_left: &mut usize,
+        status: &mut GroupStatus,
+    ) -> Option<AlertPage> {
+        let [first_rule, first_alert] = if let AlertPage::From { rule, alert } = page { [rule, alert] } else { [0, 0] };
+        for (&rule, stored) in alerts.range(first_rule..) {
+            let listed = &mut status.rules.entry(rule).or_default().alerts;
+            for (key, alert) in stored.alerts.0.alerts_from(if rule == first_rule { first_alert } else { 0 }) {
+                if alert.state() == AlertState::Inactive {
+                    continue;
+                }
+                if *bytes_left == 0 {
+                    return Some(AlertPage::From { rule, alert: key });
+                }
+                *bytes_left = bytes_left.saturating_sub(alert.load().stored_bytes);
+                listed.push(Alert { value_bits: self.values.get(&(rule, key)).copied().unwrap_or(alert.value_bits), ..alert.clone() });
+            }
+        }
+        None
+    }
+
+    fn status(&self, alerts: &BTreeMap<u64, RuleAlerts>) -> GroupStatus {
         let mut rules: BTreeMap<u64, RuleStatus> = BTreeMap::new();
         for (key, stats) in &self.stats {
             rules.entry(*key).or_default().stats = Some(stats.clone());
         }
         for (key, RuleAlerts { alerts, .. }) in alerts {
-            let rule = rules.entry(*key).or_default();
-            rule.state = Some(alerts.0.state());
-            if has_alerts {
-                let value_bits = |alert: &Alert| self.values.get(&(*key, alert.key())).copied().unwrap_or(alert.value_bits);
-                rule.alerts = alerts.0.active().map(|alert| Alert { value_bits: value_bits(alert), ..alert.clone() }).collect();
-                rule.alerts.sort_by(|a, b| a.labels.cmp(&b.labels));
-            }
+            rules.entry(*key).or_default().state = Some(alerts.0.state());
         }
         for (key, wait) in &self.waits {
             let rule = rules.entry(*key).or_default();
@@ -167,21 +240,40 @@ impl Progress {
 pub(crate) async fn serve(node: &Arc<RulesHandle>, leader: &Arc<Leader>, request: Request) -> Result<Response, CallError> {
     leader.confirm().await?;
     let leader = Arc::clone(leader);
-    let report = move || {
-        let status = |id: &GroupId| {
-            let read = |running: &Running| (Arc::clone(&running.progress), running.orders.borrow().assignment.clone());
-            let running = leader.evaluator().groups.lock().get(id).map(read);
-            let mut alerts = leader.read(|state| state.evaluator.group(id).map(|group| group.rules.clone())).unwrap_or_default();
-            if let Some((_, assignment)) = &running {
-                // The alerts of a removed rule stay for a while, in case it has moved.
-                let keys: BTreeSet<u64> =
-                    assignment.iter().flat_map(|assignment| &assignment.group.compiled).map(|rule| rule.key).collect();
-                alerts.retain(|key, _| keys.contains(key));
-            }
-            running.map(|(progress, _)| progress).unwrap_or_default().status(&alerts, request.has_alerts)
-        };
-        let ids = request.groups.unwrap_or_else(|| leader.read(|state| state.evaluator.group_ids()));
-        Response { groups: ids.iter().map(status).collect() }
-    };
-    node.local.compute(report).await.map_err(CallError::unavailable)
+    node.local.compute(move || respond(&leader, request)).await.map_err(CallError::unavailable)
+}
+
+fn respond(leader: &Leader, request: Request) -> Response {
+    let ids = request.groups.unwrap_or_else(|| leader.read(|state| state.evaluator.group_ids()));
+    let mut bytes_left = if request.page.is_some() { BATCH_BYTES } else { usize::MAX };
+    let first_page = request.page.unwrap_or(AlertPage::First);
+    let mut response = Response { groups: Vec::new(), remaining: None };
+    for (index, id) in ids.iter().enumerate() {
+        if response.remaining.is_some() && first_page != AlertPage::First {
+            break;
+        }
+        let (progress, alerts) = read_group(leader, id);
+        let mut status = progress.status(&alerts);
+        if request.has_alerts && response.remaining.is_none() {
+            let next = progress.list_alerts(&alerts, if index == 0 { first_page } else { AlertPage::First }, &mut bytes_left, &mut status);
+            let request = next.map(|page| Request { groups: Some(ids[index..].to_vec()), has_alerts: true, page: Some(page) });
+            response.remaining = request.map(|request| RemainingAlerts { complete_groups: index, request });
+            status.sort_alerts();
+        }
+        response.groups.push(status);
+    }
+    response
+}
+
+/// Returns the progress of a group, and the alerts of its rules.
+fn read_group(leader: &Leader, id: &GroupId) -> (Arc<Progress>, BTreeMap<u64, RuleAlerts>) {
+    let read = |running: &Running| (Arc::clone(&running.progress), running.orders.borrow().assignment.clone());
+    let running = leader.evaluator().groups.lock().get(id).map(read);
+    let mut alerts = leader.read(|state| state.evaluator.group(id).map(|group| group.rules.clone())).unwrap_or_default();
+    if let Some((_, assignment)) = &running {
+        // The alerts of a removed rule stay for a while, in case it has moved.
+        let keys: BTreeSet<u64> = assignment.iter().flat_map(|assignment| &assignment.group.compiled).map(|rule| rule.key).collect();
+        alerts.retain(|key, _| keys.contains(key));
+    }
+    (running.map(|(progress, _)| progress).unwrap_or_default(), alerts)
 }

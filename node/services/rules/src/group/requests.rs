@@ -3,6 +3,7 @@
 use super::usage::{self, UsageRequest};
 use crate::alertmanager::relay;
 use crate::evaluator::external;
+use crate::pool::{self, NodeReport};
 use crate::{RulesHandle, alertmanager, evaluator};
 use bytes::Bytes;
 use db_client::state::{decode, encode};
@@ -30,6 +31,8 @@ pub(super) enum Message {
     /// Sent from feature level 11 on.
     Probe(ServerAddress, Duration),
     ExternalAlerts(external::Batch),
+    /// Sent from feature level 12 on.
+    PoolReport,
 }
 
 /// Sends a request to the rule evaluator of a workspace. The request is repeated while its outcome is unknown.
@@ -83,6 +86,22 @@ pub(crate) fn outages_seen_by<'a>(
     timeout: Duration,
 ) -> BoxFuture<'a, Result<Vec<evaluator::Outage>, CallError>> {
     Box::pin(async move { send(node, store, workspace, &Message::Outages, timeout).await })
+}
+
+/// Asks another node about its memory for alerts.
+pub(crate) async fn pool_report_of(node: &RulesHandle, store: StoreId, timeout: Duration) -> Option<NodeReport> {
+    let payload = encode(&Message::PoolReport).ok()?;
+    let envelope = Envelope { service: Service::Rules, workspace: "", payload, local: &OwnReport(node) };
+    node.messenger.ask(store, envelope, timeout).await.ok()
+}
+
+#[derive(Debug)]
+struct OwnReport<'a>(&'a RulesHandle);
+
+impl Serve for OwnReport<'_> {
+    fn serve<'a>(&'a self, _: &'a str, _: &'a [u8]) -> BoxFuture<'a, Bytes> {
+        Box::pin(async move { encode(&Ok::<_, CallError>(pool::report(self.0))).unwrap_or_default() })
+    }
 }
 
 /// Has `store` make one attempt of a notification.
@@ -167,6 +186,7 @@ async fn serve(node: &Arc<RulesHandle>, workspace: &str, payload: &[u8]) -> Resu
         Message::Probe(server, timeout) => reply(node.notifier().probe(&server, timeout).await),
         Message::ExternalAlerts(batch) => Box::pin(external::serve(node, workspace, batch)).await.and_then(reply),
         Message::Outages => reply(evaluator::outage::monitor::outages_for_peer(node, workspace)),
+        Message::PoolReport => reply(pool::report(node)),
         Message::Task(task) => reply(evaluator::execute(node, workspace, task).await),
     }
 }

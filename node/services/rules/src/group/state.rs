@@ -5,11 +5,11 @@ use bytes::Bytes;
 use db_client::state::{Entry, GroupState, State, encode};
 use model::Timestamp;
 use model::planted::{self, Bug};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The replicated state of one workspace.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(remote = "Self", deny_unknown_fields)]
 pub struct WorkspaceState {
     /// The cluster time of the newest entry. It decreases only when the clocks have gone back.
     pub time_ms: Timestamp,
@@ -23,6 +23,21 @@ pub struct WorkspaceState {
     /// The metrics that its queries have asked for. Written from feature level 9 on.
     #[serde(default, skip_serializing_if = "metric_usage::State::is_empty")]
     pub usage: metric_usage::State,
+}
+
+impl Serialize for WorkspaceState {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Self::serialize(self, serializer)
+    }
+}
+
+/// The encoded state repeats the texts that rules, Alertmanager and the history share in memory.
+impl<'de> Deserialize<'de> for WorkspaceState {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut state = Self::deserialize(deserializer)?;
+        state.alertmanager.share_texts(state.evaluator.annotations());
+        Ok(state)
+    }
 }
 
 /// The change in a log entry.

@@ -94,8 +94,8 @@ async fn an_alert_fires_follows_its_value_and_ends() {
     assert_eq!((routed.alert.starts_at_ms, routed.groups[0].0.receiver.as_str()), (active_ms + 1000, "team"));
 
     write_input(&ruler, "a", 8.0).await;
-    ruler.rule("main", "High", |rule| rule.alerts[0].value_bits == 16f64.to_bits() && rule.alerts[0].annotations["input"] == "8").await;
-    assert_eq!(ruler.routed().await[0].alert.annotations["input"], "8");
+    ruler.rule("main", "High", |rule| rule.alerts[0].value_bits == 16f64.to_bits() && &rule.alerts[0].annotations["input"] == "8").await;
+    assert_eq!(&ruler.routed().await[0].alert.annotations["input"], "8");
 
     write_input(&ruler, "a", model::sample::stale_nan()).await;
     ruler.rule("main", "High", |rule| rule.state != Some(AlertState::Firing)).await;
@@ -192,6 +192,6 @@ async fn annotations_leave_labels_alone_and_a_query_in_a_template_runs_once() {
     assert_eq!((rule.alerts.len(), rule.stats.unwrap().samples_read), (MANY, 2 * MANY as u64));
     for alert in rule.alerts {
         assert_eq!(alert.labels.get("owner"), alert.labels.get("namespace"));
-        assert_eq!((alert.labels.get("one"), alert.annotations["count"].as_str()), (Some("1"), "800"));
+        assert_eq!((alert.labels.get("one"), &alert.annotations["count"]), (Some("1"), "800"));
     }
 }

@@ -5,6 +5,7 @@
 mod deliveries;
 mod edits;
 mod evaluation;
+mod memory;
 mod pauses;
 mod takeover;
 
@@ -65,8 +66,11 @@ impl Ruler {
             &definition::load(&services.rule_definitions, WORKSPACE, namespace, stored).await.unwrap().unwrap().groups
         {
             let groups = Some(vec![GroupId { namespace: namespace.to_owned(), name: group_name.clone() }]);
-            let mut status =
-                call_evaluator(&services.rules, WORKSPACE, Request { groups, has_alerts: true }).await.unwrap().groups.remove(0);
+            let mut status = call_evaluator(&services.rules, WORKSPACE, Request { groups, has_alerts: true, page: None })
+                .await
+                .unwrap()
+                .groups
+                .remove(0);
             let named = group.rules().filter(|(rule, _)| rule.name == name);
             found.extend(named.map(|(_, compiled)| status.rules.remove(&compiled.key).unwrap_or_default()));
         }

@@ -77,7 +77,7 @@ async fn a_rule_that_waits_for_the_import_keeps_exactly_its_alerts_that_alertman
         node.services.rules.set_imported_history(history);
         sleep(Duration::from_secs(30)).await;
         let alerts = ruler.firing("n", "A").await.alerts;
-        let mut texts: Vec<&str> = alerts.iter().map(|alert| alert.annotations["text"].as_str()).collect();
+        let mut texts: Vec<&str> = alerts.iter().map(|alert| &alert.annotations["text"]).collect();
         texts.sort_unstable();
         assert_eq!(texts, expected);
         for alert in &alerts {

@@ -3,13 +3,14 @@
 use super::{Driver, recovery};
 use crate::evaluator::executor::{RuleResult, Task, TaskResult};
 use crate::evaluator::outage::{Gate, Outage, Pass, monitor};
+use crate::evaluator::room::RuleRoom;
 use crate::evaluator::scheduler::Assignment;
-use crate::evaluator::state::{ALERTS_BYTES_MAX, Cursor, Edit, GroupId};
+use crate::evaluator::state::{ALERTS_BYTES_MAX, Cursor, Edit, GroupId, GroupState};
 use crate::evaluator::status::PassReport;
 use crate::group::execute_on;
 use crate::log::{Level, Log};
 use crate::metrics;
-use alerting::rules::{Change, LATE_SLOT_MS, SlotTiming};
+use alerting::rules::{AlertLoad, Change, LATE_SLOT_MS, SlotTiming};
 use db_client::CallError;
 use model::StoreId;
 use model::time::duration;
@@ -48,7 +49,8 @@ impl Driver {
         leader.confirm().await?;
         let began = Instant::now();
         let is_repeat = self.may_have_written;
-        let store = match pass.turns.is_empty() && (unimported.is_empty() || node.metadata.view().get().level >= meta::LEVEL_OUTAGES) {
+        let may_move = pass.turns.is_empty() && !self.has_many_alerts();
+        let store = match may_move && (unimported.is_empty() || node.metadata.view().get().level >= meta::LEVEL_OUTAGES) {
             true => self.placement.choose(&*node.local, &*node.metadata, &*node.peers),
             false => node.local.store_id(),
         };
@@ -69,6 +71,7 @@ impl Driver {
             }
             results = self.execute(store, task, &assignment.group) => results?,
         };
+        Box::pin(self.admit(store, &assignment.group, &mut results)).await?;
         let took = began.elapsed();
         for (index, result) in results.iter_mut().enumerate() {
             result.changes.splice(0..0, postponed.remove(&index).unwrap_or_default());
@@ -107,6 +110,33 @@ impl Driver {
         Ok(())
     }
 
+    /// Whether the group is evaluated on the leader, which has its alerts and knows how far they may grow.
+    fn has_many_alerts(&self) -> bool {
+        self.lacks_room || self.read(GroupState::load).unwrap_or_default().memory_bytes > self.node.alert_pool().small_work_bytes()
+    }
+
+    /// Reserves what the results of another node add. Fails if the slot has to be repeated on the leader, which has done so for its own.
+    async fn admit(&mut self, store: StoreId, group: &Group, results: &mut [RuleResult]) -> Result<(), CallError> {
+        self.lacks_room = results.iter().any(|result| !result.stats.omissions.is_empty());
+        if store == self.node.local.store_id() {
+            return Ok(());
+        }
+        for (compiled, result) in group.compiled.iter().zip(results) {
+            if self.lacks_room || result.changes.is_empty() {
+                continue;
+            }
+            let alerts = self.read(|state| state.rules.get(&compiled.key).map(|rule| rule.alerts.clone())).flatten().unwrap_or_default();
+            let growth = alerts.0.growth(&result.changes);
+            if growth != AlertLoad::default() {
+                let link_bytes = self.generator_url(&compiled.expr.to_string()).len();
+                let room = RuleRoom { node: &self.node, leader: &self.leader, held: alerts.0.load(), link_bytes };
+                result.reservation = room.reserve(growth).await.map(Arc::new);
+                self.lacks_room = result.reservation.is_none();
+            }
+        }
+        if self.lacks_room { Err(CallError::unavailable("the group has too many alerts for another node")) } else { Ok(()) }
+    }
+
     fn task(&self, revision: u64, assignment: &Assignment, last: Cursor, slot: Cursor, store: StoreId) -> Task {
         let mut retired = Vec::new();
         if self.committed_version != Some(assignment.version) && slot.slot_ms > last.slot_ms {
@@ -114,6 +144,7 @@ impl Driver {
             retired = self.read(|state| state.outputs.clone()).unwrap_or_default();
             retired.retain(|output| !current.contains(output));
         }
+        let is_local = store == self.node.local.store_id();
         Task {
             group: self.id.clone(),
             version: assignment.version,
@@ -130,6 +161,8 @@ impl Driver {
             inheriting: BTreeSet::new(),
             alerts: self.read(|state| state.rules.iter().map(|(key, rule)| (*key, rule.alerts.clone())).collect()).unwrap_or_default(),
             alerts_room_bytes: ALERTS_BYTES_MAX.saturating_sub(self.leader.read(|state| state.evaluator.alerts_bytes)),
+            growth_bytes_max: (!is_local).then(|| self.node.alert_pool().small_work_bytes()),
+            leader: is_local.then(|| Arc::clone(&self.leader)),
             external_url: self.node.local.config().external_url(),
         }
     }

@@ -49,14 +49,13 @@ impl Run<'_> {
         let rule = &self.group.definition.rules[index];
         let Some(restoration) = self.task.restoration.filter(|_| rule.kind == RuleKind::Alerting) else { return Ok(()) };
         let alerts = self.task.alerts.get(&self.group.compiled[index].key).cloned().unwrap_or_default().0;
+        self.load_max = self.load_max_of(index, &alerts);
         let changes = if alerts.is_empty() && self.task.inheriting.contains(&index) {
             self.inherit(rule, restoration, result).await?
         } else {
             self.release(rule, &alerts).await?
         };
-        self.reserve(&alerts, &changes)?;
-        result.changes = changes;
-        Ok(())
+        self.admit(index, &alerts, changes, result).await
     }
 
     async fn inherit(&self, rule: &Rule, restoration: Restoration, result: &mut RuleResult) -> Result<Vec<Change>, Failure> {

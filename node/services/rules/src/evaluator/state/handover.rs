@@ -1,7 +1,7 @@
 //! Moves alerts from one rule to another.
 
 use super::publish::Publication;
-use super::{GroupId, State, bytes_around};
+use super::{GroupId, State};
 use alerting::rules::{Alert, Change};
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ impl State {
         let progress = |alert: &Alert| (alert.state(), Reverse(alert.lifecycle.active_at_ms));
         for alert in moved.alerts.0.alerts() {
             let change = Change::Put(alert.clone());
-            let (own_bytes, moved_bytes) = bytes_around(alerts, &change);
+            let [own_bytes, moved_bytes] = alerts.load_around(&change).map(|load| load.stored_bytes);
             if alerts.get(alert.key()).is_some_and(|own| progress(own) >= progress(alert)) {
                 freed += moved_bytes;
                 continue;

@@ -2,6 +2,7 @@
 
 use crate::alertmanager::{RuleAlert, RuleTransition, put_rule_alerts, record_rule_transition};
 use crate::group::WorkspaceState;
+use alerting::alertmanager::Shared;
 use alerting::alertmanager::alert::{Fingerprint, LabelSet};
 use alerting::rules::{ALERT_NAME, Alert, AlertState, Lifecycle, RuleState, Transition};
 use model::{Labels, Timestamp};
@@ -19,7 +20,7 @@ pub(super) struct Publication {
 #[derive(Debug)]
 struct Update {
     alert: Alert,
-    generator_url: String,
+    generator_url: Shared<String>,
     is_firing: bool,
 }
 
@@ -31,15 +32,22 @@ impl Publication {
             _ => {}
         }
         if from == AlertState::Firing || to == AlertState::Firing {
-            self.updates.push(Update { alert, generator_url: generator_url.to_owned(), is_firing: to == AlertState::Firing });
+            self.push(alert, generator_url, to);
         }
     }
 
     /// Passes an alert on again, if it fires.
     pub(super) fn refresh(&mut self, alert: &Alert, generator_url: &str) {
         if alert.state() == AlertState::Firing {
-            self.updates.push(Update { alert: alert.clone(), generator_url: generator_url.to_owned(), is_firing: true });
+            self.push(alert.clone(), generator_url, AlertState::Firing);
         }
+    }
+
+    /// The alerts of a rule follow each other, and share its link.
+    fn push(&mut self, alert: Alert, generator_url: &str, state: AlertState) {
+        let previous = self.updates.last().map(|last| &last.generator_url).filter(|link| link.as_str() == generator_url);
+        let generator_url = previous.map_or_else(|| Shared::from(generator_url.to_owned()), Shared::clone);
+        self.updates.push(Update { alert, generator_url, is_firing: state == AlertState::Firing });
     }
 
     /// Returns how many changes were dropped, here or by Alertmanager.
@@ -47,8 +55,8 @@ impl Publication {
         let alerts = rule_alerts(state, self.updates, now_ms);
         let dropped = if alerts.is_empty() { 0 } else { put_rule_alerts(state, now_ms, alerts) };
         for (labels, transition) in self.transitions {
-            let labels = state.alertmanager.labels_of_rule_alert(to_map(&labels));
-            record_rule_transition(state, now_ms, &labels, transition);
+            let labels = state.alertmanager.labels_of_rule_alert(LabelSet::from(&labels));
+            record_rule_transition(state, now_ms, labels, transition);
         }
         self.dropped + dropped
     }
@@ -68,7 +76,7 @@ pub(super) fn set_external_labels(state: &mut WorkspaceState, now_ms: Timestamp,
         rule.alerts.0.alerts().for_each(|alert| current.refresh(alert, &rule.generator_url));
     }
     let relabel = |update: Update| {
-        let labels = state.alertmanager.with_external_labels(to_map(&update.alert.labels));
+        let labels = state.alertmanager.with_external_labels(LabelSet::from(&update.alert.labels));
         update.into_rule_alert(labels, now_ms)
     };
     let firing: Vec<RuleAlert> = current.updates.into_iter().map(relabel).collect();
@@ -76,8 +84,8 @@ pub(super) fn set_external_labels(state: &mut WorkspaceState, now_ms: Timestamp,
     let outdated =
         state.alertmanager.alerts().iter().filter(|(fingerprint, stored)| stored.is_fired_by_rule() && !kept.contains(fingerprint));
     let resolved = outdated.map(|(_, stored)| RuleAlert {
-        labels: (*stored.alert.labels).clone(),
-        annotations: (*stored.alert.annotations).clone(),
+        labels: stored.alert.labels.clone(),
+        annotations: stored.alert.annotations.clone(),
         starts_at_ms: stored.alert.starts_at_ms,
         resolved_at_ms: Some(now_ms),
         announced_ms: None,
@@ -89,7 +97,7 @@ pub(super) fn set_external_labels(state: &mut WorkspaceState, now_ms: Timestamp,
 
 /// Alertmanager identifies alerts by their labels alone, so an alert stays firing there while any rule fires it.
 fn rule_alerts(state: &WorkspaceState, updates: Vec<Update>, now_ms: Timestamp) -> Vec<RuleAlert> {
-    let labels_of = |alert: &Alert| state.alertmanager.labels_of_rule_alert(to_map(&alert.labels));
+    let labels_of = |alert: &Alert| state.alertmanager.labels_of_rule_alert(LabelSet::from(&alert.labels));
     let resolved: BTreeSet<Option<&str>> =
         updates.iter().filter(|update| !update.is_firing).map(|update| update.alert.labels.get(ALERT_NAME)).collect();
     let mut firing = BTreeSet::new();
@@ -113,7 +121,7 @@ fn rule_alerts(state: &WorkspaceState, updates: Vec<Update>, now_ms: Timestamp) 
 }
 
 impl Update {
-    fn into_rule_alert(self, labels: BTreeMap<String, String>, now_ms: Timestamp) -> RuleAlert {
+    fn into_rule_alert(self, labels: LabelSet, now_ms: Timestamp) -> RuleAlert {
         let Self { alert, generator_url, is_firing } = self;
         let period = alert.lifecycle.firing_period();
         RuleAlert {
@@ -125,8 +133,4 @@ impl Update {
             generator_url,
         }
     }
-}
-
-fn to_map(labels: &Labels) -> BTreeMap<String, String> {
-    labels.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }

@@ -14,7 +14,7 @@ pub(super) fn commit(group: &str, sequence: u64, staged: usize, edits: Vec<Edit>
 pub(super) fn firing(instance: usize, annotation_bytes: usize) -> Edit {
     let alert = Alert {
         labels: Labels::from_pairs([("alertname", "A"), ("instance", instance.to_string().as_str())]),
-        annotations: BTreeMap::from([("summary".to_owned(), "x".repeat(annotation_bytes))]),
+        annotations: alerting::LabelSet::from([("summary".to_owned(), "x".repeat(annotation_bytes))]),
         value_bits: 0,
         lifecycle: Lifecycle { active_at_ms: 1, fired_at_ms: Some(2), ..Lifecycle::default() },
     };
@@ -69,6 +69,24 @@ fn the_alerts_of_a_workspace_are_bounded() {
 }
 
 #[test]
+fn rules_alertmanager_and_the_history_share_their_texts_also_after_a_restart() {
+    let mut state = WorkspaceState::default();
+    edit(&mut state, "g", vec![Edit::Link { rule: 9, generator_url: "link".to_owned() }, firing(1, 10), firing(2, 10)]);
+    let restored: WorkspaceState = serde_json::from_str(&serde_json::to_string(&state).unwrap()).unwrap();
+    for state in [state, restored] {
+        let of_rule: Vec<&Alert> = state.evaluator.rules().flat_map(|rule| rule.alerts.0.alerts()).collect();
+        let routed: Vec<_> = state.alertmanager.alerts().values().map(|stored| &stored.alert).collect();
+        assert!(Arc::ptr_eq(routed[0].generator_url.as_arc(), routed[1].generator_url.as_arc()));
+        assert!(routed.iter().all(|alert| of_rule.iter().any(|own| own.annotations.is_shared_with(&alert.annotations))));
+        for event in state.alertmanager.history().events() {
+            let alerting::alertmanager::history::Subject::Alert(labels) = &event.subject else { panic!("{event:?}") };
+            assert!(routed.iter().any(|alert| alert.labels.is_shared_with(labels)));
+        }
+        assert_eq!(state.evaluator.rule_loads().map(|load| load.stored_bytes).sum::<usize>(), state.evaluator.alerts_bytes);
+    }
+}
+
+#[test]
 fn the_stored_form_of_a_commit_is_stable() {
     let expected = concat!(
         r#"{"commit":{"group":{"namespace":"n","name":"g"},"sequence":1,"revision":7,"#,
@@ -92,7 +110,7 @@ fn set_external_labels(state: &mut WorkspaceState, env: &str) {
 /// The alerts that fire in Alertmanager, each as its values of `env` and `instance`.
 fn routed(state: &WorkspaceState) -> Vec<String> {
     let open = state.alertmanager.alerts().values().filter(|stored| stored.is_open).map(|stored| &stored.alert.labels);
-    let mut texts: Vec<_> = open.map(|labels| format!("{}/{}", labels.get("env").map_or("", String::as_str), labels["instance"])).collect();
+    let mut texts: Vec<_> = open.map(|labels| format!("{}/{}", &labels["env"], &labels["instance"])).collect();
     texts.sort();
     texts
 }
@@ -155,7 +173,7 @@ fn an_alert_from_before_level_9_keeps_its_labels_and_its_inhibitions() {
     let (config, mut muter) = (Definition::parse(wrap(text, &[]).as_bytes()).unwrap().config, Muter::default());
     muter.refresh(&config, &state.alertmanager, 5);
     for labels in state.alertmanager.alerts().values().map(|stored| &stored.alert.labels) {
-        let is_target = matches!(labels["instance"].as_str(), "2" | "4");
+        let is_target = matches!(&labels["instance"], "2" | "4");
         assert_eq!(muter.inhibitor.inhibitor_of(&config.inhibit_rules, labels, 5).is_some(), is_target, "{labels:?}");
     }
 
