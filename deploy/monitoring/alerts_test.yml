@@ -195,6 +195,51 @@ tests:
         summary: A request or the rules of a workspace have panicked on a.
         runbook: docs/operate/runbooks.md#flotillapanicked
 
+- name: one node stays near its memory limit and one only touches it
+  input_series:
+  - {series: 'flotilla_memory_limit_bytes{instance="a"}', values: '100x4'}
+  - {series: 'flotilla_memory_limit_bytes{instance="b"}', values: '100x4'}
+  - {series: 'process_resident_memory_bytes{instance="a"}', values: '90 91x3'}
+  - {series: 'process_resident_memory_bytes{instance="b"}', values: '50 95 95 80 95'}
+  alert_rule_test:
+  - {alertname: FlotillaMemoryHigh, eval_time: 2m}
+  - alertname: FlotillaMemoryHigh
+    eval_time: 3m
+    exp_alerts:
+    - exp_labels: {severity: warning, instance: a}
+      exp_annotations:
+        summary: a uses more than 90% of its memory. At 100%, the kernel kills it.
+        runbook: docs/operate/runbooks.md#flotillamemoryhigh
+
+- name: the third restart of a node counts, and those of other programs do not
+  input_series:
+  - {series: 'flotilla_memory_limit_bytes{instance="a"}', values: '100x70'}
+  - {series: 'process_start_time_seconds{instance="a"}', values: '0 50 110 170x67'}
+  - {series: 'process_start_time_seconds{instance="other"}', values: '0+60x70'}
+  alert_rule_test:
+  - {alertname: FlotillaNodeRestarting, eval_time: 2m}
+  - alertname: FlotillaNodeRestarting
+    eval_time: 3m
+    exp_alerts:
+    - exp_labels: {severity: warning, instance: a}
+      exp_annotations:
+        summary: a has restarted at least three times in the last hour.
+        runbook: docs/operate/runbooks.md#flotillanoderestarting
+  - {alertname: FlotillaNodeRestarting, eval_time: 65m}
+
+- name: a rule omits alerts
+  input_series:
+  - {series: 'flotilla_rule_omitted_alerts{instance="a", workspace="w"}', values: '0 70000x3'}
+  alert_rule_test:
+  - {alertname: FlotillaAlertsOmitted, eval_time: 2m}
+  - alertname: FlotillaAlertsOmitted
+    eval_time: 3m
+    exp_alerts:
+    - exp_labels: {severity: warning, workspace: w}
+      exp_annotations:
+        summary: Rules of workspace w have more alerts than fit. The omitted ones notify nobody.
+        runbook: docs/operate/runbooks.md#flotillaalertsomitted
+
 - name: one certificate expires in 13 days and one in 15
   input_series:
   - {series: 'flotilla_tls_certificate_expiry_timestamp_seconds{instance="a", door="rpc"}', values: '1123200x6'}

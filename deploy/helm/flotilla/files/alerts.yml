@@ -109,6 +109,13 @@ groups:
     annotations:
       summary: A request or the rules of a workspace have panicked on {{ $labels.instance }}.
       runbook: docs/operate/runbooks.md#flotillapanicked
+  - alert: FlotillaMemoryHigh
+    expr: process_resident_memory_bytes / flotilla_memory_limit_bytes > 0.9
+    for: 2m
+    labels: {severity: warning}
+    annotations:
+      summary: '{{ $labels.instance }} uses more than 90% of its memory. At 100%, the kernel kills it.'
+      runbook: docs/operate/runbooks.md#flotillamemoryhigh
   - alert: FlotillaCertificateExpiring
     expr: flotilla_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
     for: 5m
@@ -135,6 +142,13 @@ groups:
     annotations:
       summary: Prometheus cannot scrape {{ $labels.instance }}.
       runbook: docs/operate/runbooks.md#flotillascrapefailing
+  # An upgrade and a change of settings restart a node twice.
+  - alert: FlotillaNodeRestarting
+    expr: changes(process_start_time_seconds[1h]) > 2 and last_over_time(flotilla_memory_limit_bytes[1h])
+    labels: {severity: warning}
+    annotations:
+      summary: '{{ $labels.instance }} has restarted at least three times in the last hour.'
+      runbook: docs/operate/runbooks.md#flotillanoderestarting
   - alert: FlotillaDiskFilling
     expr: predict_linear(flotilla_disk_free_bytes[3h], 24 * 3600) < flotilla_disk_reserve_bytes
     for: 2h
@@ -203,6 +217,13 @@ groups:
     annotations:
       summary: Rules of workspace {{ $labels.workspace }} keep failing.
       runbook: docs/operate/runbooks.md#flotillarulefailures
+  - alert: FlotillaAlertsOmitted
+    expr: sum by (cluster, namespace, job, workspace) (flotilla_rule_omitted_alerts) > 0
+    for: 2m
+    labels: {severity: warning}
+    annotations:
+      summary: Rules of workspace {{ $labels.workspace }} have more alerts than fit. The omitted ones notify nobody.
+      runbook: docs/operate/runbooks.md#flotillaalertsomitted
   - alert: FlotillaRuleEvaluationsMissed
     expr: sum by (cluster, namespace, job, workspace) (rate(prometheus_rule_group_iterations_missed_total{workspace!=""}[10m])) > 0
     for: 15m
