@@ -4,6 +4,7 @@ use super::usage::{self, UsageRequest};
 use crate::alertmanager::relay;
 use crate::evaluator::external;
 use crate::evaluator::outage::refusals::RefusalSpan;
+use crate::pool::{self, NodeReport};
 use crate::{RulesHandle, alertmanager, evaluator};
 use bytes::Bytes;
 use db_client::state::{decode, encode};
@@ -33,6 +34,8 @@ pub(super) enum Message {
     ExternalAlerts(external::Batch),
     /// Sent from feature level 12 on.
     Refusals(RefusalSpan),
+    /// Sent from feature level 12 on.
+    PoolReport,
 }
 
 /// Sends a request to the rule evaluator of a workspace. The request is repeated while its outcome is unknown.
@@ -95,6 +98,22 @@ pub(crate) fn report_refusals<'a>(
     span: RefusalSpan,
 ) -> BoxFuture<'a, Result<(), CallError>> {
     Box::pin(async move { call(node, workspace, &Message::Refusals(span)).await })
+}
+
+/// Asks another node about its memory for alerts.
+pub(crate) async fn pool_report_of(node: &RulesHandle, store: StoreId, timeout: Duration) -> Option<NodeReport> {
+    let payload = encode(&Message::PoolReport).ok()?;
+    let envelope = Envelope { service: Service::Rules, workspace: "", payload, local: &OwnReport(node) };
+    node.messenger.ask(store, envelope, timeout).await.ok()
+}
+
+#[derive(Debug)]
+struct OwnReport<'a>(&'a RulesHandle);
+
+impl Serve for OwnReport<'_> {
+    fn serve<'a>(&'a self, _: &'a str, _: &'a [u8]) -> BoxFuture<'a, Bytes> {
+        Box::pin(async move { encode(&Ok::<_, CallError>(pool::report(self.0))).unwrap_or_default() })
+    }
 }
 
 /// Has `store` make one attempt of a notification.
@@ -184,6 +203,7 @@ async fn serve(node: &Arc<RulesHandle>, workspace: &str, payload: &[u8]) -> Resu
             leader.evaluator().recovery.note_refusals(&leader, span).await?;
             reply(())
         }
+        Message::PoolReport => reply(pool::report(node)),
         Message::Task(task) => reply(evaluator::execute(node, workspace, task).await),
     }
 }
