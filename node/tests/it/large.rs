@@ -1,6 +1,6 @@
 //! Write requests as large as they may be, and as many as a node has room for.
 
-use crate::support::{Caller, Up, compress, eventually_async, metric, now_ms, send, send_once, series};
+use crate::support::{Caller, Up, compress, eventually, metric, now_ms, send, send_once, series};
 use model::limits::{REMOTE_WRITE_COMPRESSED_BYTES_MAX, REMOTE_WRITE_DECODED_BYTES_MAX};
 use prost::Message;
 use proto::prometheus::WriteRequest;
@@ -96,26 +96,28 @@ async fn the_largest_requests_go_through_three_nodes_and_one_byte_more_is_refuse
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn c7_a_node_without_room_for_more_requests_answers_503_and_loses_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    // With so little memory the largest request needs all the room that there is.
+    // With so little memory the largest body does not fit the pool.
     let up = Up::ready(1, &dir, &["--storage.memory=64MiB"]);
     let (caller, t) = (Caller::new(&up), now_ms());
     let request = |n: i64| compress(&piece("kept", n as usize, 0, t));
     assert_eq!(send_once(post(&caller, 0, request(0))).await.status, StatusCode::NO_CONTENT);
 
-    // One of these takes all the room by what it says it will need; the other finds none.
-    let slow: Vec<TcpStream> = (0..2).map(|_| announce(&up, REMOTE_WRITE_COMPRESSED_BYTES_MAX)).collect();
-    // A request that came in between would keep both out.
-    let no_room = || metric(&caller, 0, "flotilla_refused_writes_total{reason=\"no_room\"}");
-    eventually_async("both have come", || async { (no_room().await == Some(1.0)).then_some(()) }).await;
-    let refused = send_once(post(&caller, 0, request(1))).await;
-    assert_eq!(refused.status, StatusCode::SERVICE_UNAVAILABLE);
-    assert_eq!(refused.header("retry-after"), "1");
-    assert_eq!(refused.text(), "too many inflight push requests\n");
-    let counted = caller.result(0, "count(kept)", t).await;
-    assert_eq!(counted[0]["value"][1], "1", "it goes on reading");
-    assert_eq!(no_room().await, Some(2.0));
+    // One takes the place beyond the pool and stalls. The other waits for it, and so cancels it.
+    let streams = [(); 2].map(|()| {
+        let mut stream = announce(&up, REMOTE_WRITE_COMPRESSED_BYTES_MAX);
+        stream.write_all(&vec![0; REMOTE_WRITE_COMPRESSED_BYTES_MAX - 1]).unwrap();
+        stream.set_nonblocking(true).unwrap();
+        stream
+    });
+    let cancelled = eventually("one has a response", || streams.iter().find(|stream| stream.peek(&mut [0]).is_ok()));
+    cancelled.set_nonblocking(false).unwrap();
+    let mut lines = BufReader::new(cancelled).lines().map(Result::unwrap);
+    let head: Vec<String> = lines.by_ref().take_while(|line| !line.is_empty()).collect();
+    assert!(head[0] == "HTTP/1.1 503 Service Unavailable" && head.iter().any(|line| line == "retry-after: 1"), "{head:?}");
+    assert_eq!(lines.next().unwrap(), "too many inflight push requests");
+    assert_eq!(metric(&caller, 0, "flotilla_refused_writes_total{reason=\"no_room\"}").await, Some(1.0));
+    assert!(metric(&caller, 0, "flotilla_write_memory_waits_total{pool=\"write_room\"}").await >= Some(1.0));
 
-    drop(slow);
-    assert_eq!(send(post(&caller, 0, request(1))).await.status, StatusCode::NO_CONTENT);
+    assert_eq!(send_once(post(&caller, 0, request(1))).await.status, StatusCode::NO_CONTENT);
     assert_eq!(caller.result(0, "count(kept)", t).await[0]["value"][1], "2");
 }

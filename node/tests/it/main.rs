@@ -62,6 +62,7 @@ mod on_call;
 mod otlp;
 mod otlp_deltas;
 mod otlp_senders;
+mod overload;
 mod peer_traffic;
 mod query;
 mod query_api;

@@ -38,12 +38,15 @@ fn status(stream: &mut TcpStream) -> u16 {
 fn unfinished(node: &Single, key: &str) -> Vec<TcpStream> {
     let (resident_mib, body) = (|| node.proc_numbers("status", "VmRSS")[0] >> 10, vec![1; BODY_BYTES - 1]);
     let before = resident_mib();
-    let send = |_| {
+    let send = || {
         let mut stream = begin(node, (key, "guessed"), b"", BODY_BYTES);
         stream.write_all(&body).unwrap();
         stream
     };
-    let streams = (0..30).map(send).collect();
+    let streams = std::thread::scope(|scope| {
+        let senders: Vec<_> = (0..30).map(|_| scope.spawn(send)).collect();
+        senders.into_iter().map(|sender| sender.join().unwrap()).collect()
+    });
     let after = resident_mib();
     assert!(after < before + 100, "from {before} to {after} MiB");
     streams

@@ -113,6 +113,11 @@ impl Group {
 
     fn reserve(&self, bytes: usize) -> Result<[OwnedSemaphorePermit; 2], ProposeError> {
         let permits = u32::try_from(bytes.max(1)).unwrap_or(u32::MAX);
+        // A group with proposals in flight leaves a quarter of them free, so one that cannot commit does not block the others.
+        let pending = self.inner.config.group_pending_bytes.saturating_sub(self.inner.room.available_permits());
+        if pending > 0 && !self.inner.room.is_closed() && self.inner.node_room.available_permits() < bytes + (pending + bytes) / 4 {
+            return Err(ProposeError::Overloaded);
+        }
         let take = |room: &Arc<tokio::sync::Semaphore>| {
             Arc::clone(room).try_acquire_many_owned(permits).map_err(|error| match error {
                 tokio::sync::TryAcquireError::Closed => ProposeError::Stopped,

@@ -83,6 +83,17 @@ async fn more_bytes_in_flight_than_agreed_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn c16_a_group_with_proposals_in_flight_leaves_a_part_of_the_pool_to_others() {
+    let cluster = TestCluster::founded(1, RaftConfig { node_pending_bytes: 1000, ..fast_config() }).await.unwrap();
+    let group = cluster.group(StoreId(1));
+    let payload = |bytes: usize| Bytes::from(format!("k={}", "x".repeat(bytes - 2)));
+    assert!(group.propose(payload(1000), None).await.is_ok());
+    let _unanswered = group.submit(payload(700), None).await.unwrap();
+    assert_eq!(group.propose(payload(200), None).await, Err(ProposeError::Overloaded));
+    assert!(group.propose(payload(100), None).await.is_ok());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pitfall_18_entry_of_the_limit_passes_the_whole_path_and_one_byte_more_is_refused() {
     let cluster = TestCluster::founded(3, steady_config()).await.unwrap();
     let leader = cluster.leader().await;

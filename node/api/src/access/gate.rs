@@ -264,12 +264,12 @@ impl Gate {
             Some(principal) if !matches!(route.endpoint, Endpoint::Control(_)) => return Ok((principal, Bytes::new(), body)),
             principal => principal,
         };
-        let (bytes, mut charged) = body::read(node.ingest().write_room(), &head.headers, body, limits(route)).await?;
+        let workspace = asked.workspaces.first().map(String::as_str);
+        let (bytes, charged) = body::read(node, workspace, &head.headers, body, limits(route)).await?;
         let principal = match principal {
             Some(principal) => principal,
             None => authenticate(Payload::Hashed(payload_hash(node, &bytes).await?))?,
         };
-        charged.hand_over();
         Ok((principal, bytes.clone(), holding(Body::from(bytes), charged)))
     }
 

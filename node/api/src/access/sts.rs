@@ -39,7 +39,7 @@ pub async fn answer(node: &ApiHandle, request: Request<Body>, trail: &mut Trail)
 async fn serve(node: &ApiHandle, request: Request<Body>, trail: &mut Trail) -> Result<Reply, StsError> {
     let (head, body) = request.into_parts();
     let limits = ReadLimits { bytes: FORM_BYTES_MAX, time: REQUEST_BODY_TIMEOUT };
-    let (bytes, _charged) = super::body::read(node.ingest().write_room(), &head.headers, body, limits).await.map_err(error_of)?;
+    let (bytes, _charged) = super::body::read(node, None, &head.headers, body, limits).await.map_err(error_of)?;
     let form = if head.method == Method::GET { head.uri.query().unwrap_or("").as_bytes() } else { &bytes };
     let parsed = StsRequest::parse(form)?;
     let (action, role) = match &parsed {

@@ -133,16 +133,20 @@ pub enum BodyError {
     /// The connection broke, or the transfer coding is wrong.
     #[error("request body cut off")]
     Incomplete,
+    /// Other requests hold the memory.
+    #[error("too many inflight push requests")]
+    NoRoom,
 }
 
 impl BodyError {
-    /// 413, 408 or 400.
+    /// 413, 408, 400 or 503.
     #[must_use]
     pub fn status(self) -> StatusCode {
         match self {
             Self::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Timeout { .. } => StatusCode::REQUEST_TIMEOUT,
             Self::Incomplete => StatusCode::BAD_REQUEST,
+            Self::NoRoom => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 }
@@ -174,7 +178,7 @@ impl RemoteWriteError {
         match self {
             Self::Header(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::Body(error) => error.status(),
-            Self::Ingest(Refused::Decode(DecodeError::TooLarge { .. })) => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::Ingest(Refused::Decode(DecodeError::TooLarge { .. } | DecodeError::OverBudget { .. })) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Ingest(Refused::Otlp(error)) if error.is_too_large() => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Ingest(Refused::Decode(_) | Refused::Otlp(_) | Refused::Rejected { .. }) => StatusCode::BAD_REQUEST,
             Self::Ingest(Refused::Forbidden { .. }) => StatusCode::FORBIDDEN,
@@ -188,7 +192,8 @@ impl RemoteWriteError {
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Header(_) => "media_type",
-            Self::Body(BodyError::TooLarge { .. }) | Self::Ingest(Refused::Decode(DecodeError::TooLarge { .. })) => "too_large",
+            Self::Body(BodyError::TooLarge { .. })
+            | Self::Ingest(Refused::Decode(DecodeError::TooLarge { .. } | DecodeError::OverBudget { .. })) => "too_large",
             Self::Body(BodyError::Timeout { .. }) => "slow_body",
             Self::Body(BodyError::Incomplete) => "cut_off",
             Self::Ingest(Refused::Otlp(error)) if error.is_too_large() => "too_large",
@@ -196,13 +201,26 @@ impl RemoteWriteError {
             Self::Ingest(Refused::Rejected { .. }) => "samples",
             Self::Ingest(Refused::Forbidden { .. }) => "forbidden",
             Self::Ingest(Refused::RateLimited { .. }) => "rate",
-            Self::Ingest(Refused::NoRoom { .. }) => "no_room",
+            Self::Body(BodyError::NoRoom) | Self::Ingest(Refused::NoRoom { .. }) => "no_room",
             Self::Ingest(Refused::Unavailable { .. }) => "unavailable",
+        }
+    }
+
+    /// Notes the refusal for the cluster status, if the cause is a lack of memory.
+    pub(crate) fn note_shortage(&self, node: &ingest::IngestHandle, workspace: &str) {
+        let shortage = match self {
+            Self::Body(BodyError::NoRoom) => Some(ingest::room::Shortage::WritePool),
+            Self::Ingest(error) => error.shortage(),
+            Self::Header(_) | Self::Body(_) => None,
+        };
+        if let Some(shortage) = shortage {
+            node.memory_refusals().note(workspace, shortage);
         }
     }
 
     fn retry_after(&self) -> Option<Duration> {
         match self {
+            Self::Body(BodyError::NoRoom) => Some(ingest::write::RETRY_AFTER),
             Self::Ingest(Refused::RateLimited { retry_after, .. })
             | Self::Ingest(Refused::Unavailable { retry_after, .. })
             | Self::Ingest(Refused::NoRoom { retry_after }) => Some(*retry_after),

@@ -10,8 +10,10 @@ use axum::response::IntoResponse;
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use http_body_util::BodyExt;
+use ingest::room::Claim;
 use model::limits::{HTTP_FORM_BYTES_MAX, REMOTE_WRITE_COMPRESSED_BYTES_MAX, REMOTE_WRITE_DECODED_BYTES_MAX, REQUEST_BODY_TIMEOUT};
 use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
 
 /// What a body may cost.
 #[derive(Clone, Copy, Debug)]
@@ -41,28 +43,70 @@ impl ReadLimits {
 /// # Errors
 /// See [`BodyError`].
 pub async fn read_body(headers: &HeaderMap, body: Body, limits: ReadLimits) -> Result<Bytes, BodyError> {
-    read_frames(headers, &mut body.into_data_stream(), limits, |_| Ok(())).await
+    read_frames(headers, &mut body.into_data_stream(), limits, None).await
 }
 
-/// As [`read_body`]; before each frame is kept, `charge` gets the length of the body so far and can stop the read.
+/// The memory that a body is charged to.
+#[derive(Clone, Copy, Debug)]
+pub struct BodyCharge<'a> {
+    /// It grows before each frame is kept.
+    pub claim: &'a Claim,
+    /// The bytes at the start that are not charged.
+    pub free_bytes: usize,
+}
+
+/// Returns the length that the head of a request announces.
+#[must_use]
+pub fn announced_bytes(headers: &HeaderMap) -> Option<usize> {
+    headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+}
+
+/// As [`read_body`], with an optional `charge`. A wait for memory does not count against the time of the client.
 ///
 /// # Errors
-/// A [`BodyError`], or the error of `charge`.
-pub async fn read_frames<E: From<BodyError>>(
+/// See [`BodyError`].
+pub async fn read_frames(
     headers: &HeaderMap,
     frames: &mut BodyDataStream,
     limits: ReadLimits,
-    charge: impl FnMut(usize) -> Result<(), E>,
-) -> Result<Bytes, E> {
-    let announced = headers.get(CONTENT_LENGTH).and_then(|v| v.to_str().ok()).and_then(|v| v.parse::<u64>().ok());
-    if announced.is_some_and(|n| n > limits.bytes as u64) {
-        return Err(BodyError::TooLarge { limit: limits.bytes }.into());
+    charge: Option<BodyCharge<'_>>,
+) -> Result<Bytes, BodyError> {
+    if announced_bytes(headers).is_some_and(|bytes| bytes > limits.bytes) {
+        return Err(BodyError::TooLarge { limit: limits.bytes });
     }
     let _stage = base::span::stage("receive");
-    match tokio::time::timeout(limits.time, collect(frames, limits.bytes, charge)).await {
-        Ok(read) => read,
-        Err(_) => Err(BodyError::Timeout { after: limits.time }.into()),
+    let deadline = Instant::now() + limits.time;
+    let mut first = Bytes::new();
+    let mut all = BytesMut::new();
+    loop {
+        let received_bytes = first.len() + all.len();
+        let next = match charge {
+            Some(BodyCharge { claim, .. }) => {
+                let next = timeout_at(deadline + claim.waited(), frames.next());
+                claim.receive(received_bytes, next).await.map_err(|_| BodyError::NoRoom)?
+            }
+            None => timeout_at(deadline, frames.next()).await,
+        };
+        let Some(frame) = next.map_err(|_| BodyError::Timeout { after: limits.time })? else { break };
+        let frame = frame.map_err(|_| BodyError::Incomplete)?;
+        let length = received_bytes + frame.len();
+        if length > limits.bytes {
+            return Err(BodyError::TooLarge { limit: limits.bytes });
+        }
+        if let Some(BodyCharge { claim, free_bytes }) = charge {
+            claim.grow_to(length.saturating_sub(free_bytes)).await.map_err(|_| BodyError::NoRoom)?;
+        }
+        if received_bytes == 0 {
+            first = frame;
+        } else {
+            all.extend_from_slice(&std::mem::take(&mut first));
+            all.extend_from_slice(&frame);
+        }
     }
+    if let Some(charge) = charge {
+        charge.claim.end_upload();
+    }
+    Ok(if all.is_empty() { first } else { all.freeze() })
 }
 
 /// Returns a body that keeps `guard` alive until the body is dropped.
@@ -71,33 +115,6 @@ pub fn holding(body: Body, guard: impl Send + 'static) -> Body {
         let _held = &guard;
         error
     }))
-}
-
-async fn collect<E: From<BodyError>>(
-    frames: &mut BodyDataStream,
-    limit: usize,
-    mut charge: impl FnMut(usize) -> Result<(), E>,
-) -> Result<Bytes, E> {
-    let mut first = Bytes::new();
-    let mut all = BytesMut::new();
-    while let Some(frame) = frames.next().await {
-        let frame = frame.map_err(|_| BodyError::Incomplete)?;
-        let length = first.len() + all.len() + frame.len();
-        if length > limit {
-            return Err(BodyError::TooLarge { limit }.into());
-        }
-        charge(length)?;
-        if first.is_empty() && all.is_empty() {
-            first = frame;
-            continue;
-        }
-        if all.is_empty() {
-            all.extend_from_slice(&first);
-            first = Bytes::new();
-        }
-        all.extend_from_slice(&frame);
-    }
-    Ok(if all.is_empty() { first } else { all.freeze() })
 }
 
 /// Why the parameters of a request could not be read.

@@ -3,7 +3,7 @@
 use super::{Format, Transport, response};
 use crate::ApiHandle;
 use crate::http::error::{RemoteWriteError, plain};
-use crate::http::extract::{ReadLimits, read_frames};
+use crate::http::extract::{BodyCharge, ReadLimits, announced_bytes, read_frames};
 use crate::metrics;
 use axum::body::Body;
 use axum::http::header::CONTENT_ENCODING;
@@ -13,7 +13,8 @@ use base::scope::Scope;
 use bytes::Bytes;
 use cluster::view::Workspace;
 use ingest::otlp::{Compression, Encoding};
-use ingest::write::{Exported, OtlpRequest, reserve, write_otlp};
+use ingest::room::Traffic;
+use ingest::write::{Exported, OtlpRequest, Reservation, write_otlp};
 use std::sync::Arc;
 
 /// A gRPC message follows a compression flag and its length as a big-endian u32.
@@ -60,13 +61,16 @@ pub(super) async fn export(
     request: Request<Body>,
 ) -> Response {
     let Some(format) = Format::of(transport, request.headers()) else { return ExportError::MediaType.into_response() };
-    let request = match read(node, workspace, format, request).await {
-        Ok(request) => request,
-        Err(error) => return error.into_response(),
+    let result = match read(node, workspace, format, request).await {
+        Ok(request) => write_otlp(node.ingest(), workspace, writes, request).await.map_err(ExportError::from),
+        Err(error) => Err(error),
     };
-    let Exported { rejected, warnings } = match write_otlp(node.ingest(), workspace, writes, request).await {
+    if let Err(ExportError::Write(error)) = &result {
+        error.note_shortage(node.ingest(), &workspace.record.id);
+    }
+    let Exported { rejected, warnings } = match result {
         Ok(exported) => exported,
-        Err(error) => return ExportError::from(error).into_response(),
+        Err(error) => return error.into_response(),
     };
     if rejected.is_some() {
         metrics::count_refused_write("samples");
@@ -79,10 +83,9 @@ pub(super) async fn export(
 async fn read(node: &ApiHandle, workspace: &Workspace, format: Format, request: Request<Body>) -> Result<OtlpRequest, ExportError> {
     let (head, body) = request.into_parts();
     let mut compression = compression(&head.headers, if format == Format::Grpc { "grpc-encoding" } else { CONTENT_ENCODING.as_str() })?;
-    // gRPC and many exporters announce no length, so memory is reserved as the body arrives.
-    let mut reservation = reserve(node.ingest(), workspace, 0).await?;
-    let charge = |bytes| reservation.extend_to(node.ingest(), bytes).map_err(ExportError::from);
-    let mut body = read_frames(&head.headers, &mut body.into_data_stream(), ReadLimits::OTLP, charge).await?;
+    let reservation = Reservation::begin(node.ingest(), workspace, Traffic::of_write(announced_bytes(&head.headers))).await;
+    let charge = BodyCharge { claim: reservation.claim(), free_bytes: 0 };
+    let mut body = read_frames(&head.headers, &mut body.into_data_stream(), ReadLimits::OTLP, Some(charge)).await?;
     if format == Format::Grpc {
         (body, compression) = grpc_message(&body, compression)?;
     }

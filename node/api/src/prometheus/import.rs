@@ -2,13 +2,13 @@
 
 use crate::ApiHandle;
 use crate::http::error::{ApiError, BodyError, ErrorType};
-use crate::http::extract::{ReadLimits, read_frames};
+use crate::http::extract::{BodyCharge, ReadLimits, announced_bytes, read_frames};
 use crate::http::mistake::{Head, Reader, hint};
 use crate::http::params::Params;
 use crate::http::respond;
 use crate::routes::ImportEndpoint;
 use axum::body::{Body, BodyDataStream};
-use axum::http::header::{CONTENT_ENCODING, CONTENT_LENGTH};
+use axum::http::header::CONTENT_ENCODING;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Request, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -17,6 +17,7 @@ use cluster::view::Workspace;
 use ingest::import::{
     BODY_BYTES_MAX, ImportError, Importer, LineOptions, STALL_MAX, STREAM_BUFFER_BYTES, STREAM_STALL_MAX, Source, Summary,
 };
+use ingest::room::Shortage;
 use meta::LEVEL_IMPORT_REPLICAS;
 use model::labels::quote;
 use model::limits::LABELS_PER_SERIES_MAX;
@@ -79,6 +80,9 @@ pub async fn handle(node: &ApiHandle, endpoint: ImportEndpoint, workspace: &Work
         ImportEndpoint::Status => status(node, workspace),
     };
     result.unwrap_or_else(|failure| {
+        if matches!(failure, Failure::Import(ImportError::NoRoom)) {
+            node.ingest().memory_refusals().note(&workspace.record.id, Shortage::WritePool);
+        }
         let reader = if endpoint == ImportEndpoint::Chunks { Reader::Frames } else { Reader::Lines };
         match (hint(reader, &head.headers, start.bytes()), failure) {
             (Some(hint), Failure::Import(error)) if error.is_malformed() => {
@@ -99,13 +103,17 @@ async fn chunks(
     if let Some(encoding) = content_encoding(head) {
         return Err(Failure::Encoding(encoding));
     }
-    let announced = head.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok()).unwrap_or(BODY_BYTES_MAX);
+    let announced = announced_bytes(&head.headers).unwrap_or(BODY_BYTES_MAX);
     if announced > BODY_BYTES_MAX {
         return Err(BodyError::TooLarge { limit: BODY_BYTES_MAX }.into());
     }
     let params = Params::new(head.uri.query().unwrap_or(""), None)?;
     let importer = Importer::begin(node.ingest(), workspace, scope, announced, STALL_MAX).await?.with_ha_replica(params.get(HA_REPLICA));
-    let frames = read_frames::<Failure>(&head.headers, body, ReadLimits::IMPORT, |_| Ok(())).await?;
+    let charge = BodyCharge { claim: importer.claim(), free_bytes: BODY_BYTES_MAX };
+    let frames = match read_frames(&head.headers, body, ReadLimits::IMPORT, Some(charge)).await {
+        Err(BodyError::NoRoom) => return Err(ImportError::NoRoom.into()),
+        result => result?,
+    };
     Ok(success(&json!(importer.run(Source::Frames(frames)).await?)))
 }
 

@@ -3,14 +3,13 @@
 use crate::ApiHandle;
 use crate::access::{Granted, Trail};
 use crate::http::error::RemoteWriteError;
-use crate::http::extract::{ReadLimits, read_body};
+use crate::http::extract::{BodyCharge, ReadLimits, announced_bytes, read_frames};
 use crate::http::mistake::{Reader, explained, peek};
 use crate::http::write_headers::check_headers;
 use crate::metrics;
 use crate::routes::{Endpoint, ImportEndpoint};
 use auth::Action;
 use axum::body::Body;
-use axum::http::header::CONTENT_LENGTH;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -18,8 +17,8 @@ use cluster::view::Workspace;
 use exchange::sniff::{Content, sniff};
 use ingest::decode::{DecodeError, Version};
 use ingest::import::Backlog;
-use ingest::write::{Accepted, ForbiddenCause, Reservation, Source, WriteError, WriteOutcome, Written, reserve, write};
-use model::limits::{REMOTE_WRITE_COMPRESSED_BYTES_MAX, REQUEST_BODY_TIMEOUT};
+use ingest::room::Traffic;
+use ingest::write::{Accepted, ForbiddenCause, Reservation, Source, WriteError, WriteOutcome, Written, write};
 use std::sync::Arc;
 
 /// Stores what one request holds, if the caller may write all its series. Requests of version 2 are told how much of it is stored, whatever
@@ -60,7 +59,10 @@ pub async fn handle(
         Err(error @ RemoteWriteError::Ingest(WriteError::Decode(_))) => {
             explained(refused(error), Reader::RemoteWrite(Some(version)), &head.headers, &body).await
         }
-        Err(error) => refused(error),
+        Err(error) => {
+            error.note_shortage(node.ingest(), &workspace.record.id);
+            refused(error)
+        }
     };
     if version == Version::V2 {
         insert_written(response.headers_mut(), written);
@@ -76,19 +78,20 @@ async fn write_backlog(
     trail: &mut Trail,
     version: Version,
     body: Bytes,
-    mut reservation: Reservation,
+    reservation: Reservation,
 ) -> Result<WriteOutcome, WriteError> {
     let (id, bytes) = (workspace.record.id.as_str(), body.len());
-    let backlog = Backlog::read(node.ingest(), workspace, version, body.clone()).await?;
+    let backlog = Backlog::read(node.ingest(), workspace, version, body.clone(), reservation.clone()).await?;
     let verdict = granted.decide(node, Endpoint::Import(ImportEndpoint::Chunks), Action::ImportSamples, Some(id));
     let denial = verdict.as_ref().and_then(|verdict| verdict.denial.as_ref());
     if !backlog.is_too_old {
-        let live = write(node.ingest(), workspace, &granted.writes, Source::RemoteWrite { version, body, reservation }).await;
+        let source = Source::RemoteWrite { version, body, reservation: reservation.clone() };
+        let live = write(node.ingest(), workspace, &granted.writes, source).await;
         // An import also takes the samples of a series that has newer ones.
         if denial.is_some() || !matches!(live.result, Err(WriteError::Rejected { .. })) {
             return Ok(live);
         }
-        reservation = reserve(node.ingest(), workspace, bytes).await?;
+        reservation.claim().shrink_to(bytes);
     }
     trail.imports(node, granted, id, verdict.as_ref());
     if let Some(denial) = denial {
@@ -100,20 +103,15 @@ async fn write_backlog(
 }
 
 async fn read(node: &ApiHandle, workspace: &Workspace, headers: &HeaderMap, body: Body) -> Result<(Bytes, Reservation), RemoteWriteError> {
-    let reservation = reserve(node.ingest(), workspace, announced_bytes(headers)).await?;
-    let limits = ReadLimits { bytes: REMOTE_WRITE_COMPRESSED_BYTES_MAX, time: REQUEST_BODY_TIMEOUT };
-    Ok((read_body(headers, body, limits).await?, reservation))
+    let reservation = Reservation::begin(node.ingest(), workspace, Traffic::of_write(announced_bytes(headers))).await;
+    let charge = BodyCharge { claim: reservation.claim(), free_bytes: 0 };
+    let body = read_frames(headers, &mut body.into_data_stream(), ReadLimits::REMOTE_WRITE, Some(charge)).await?;
+    Ok((body, reservation))
 }
 
 fn refused(error: RemoteWriteError) -> Response {
     metrics::count_refused_write(error.reason());
     error.into_response()
-}
-
-/// Bytes that the body will have, as far as its head tells.
-fn announced_bytes(headers: &HeaderMap) -> usize {
-    let announced = headers.get(CONTENT_LENGTH).and_then(|v| v.to_str().ok()).and_then(|v| v.parse().ok());
-    announced.unwrap_or(REMOTE_WRITE_COMPRESSED_BYTES_MAX).min(REMOTE_WRITE_COMPRESSED_BYTES_MAX)
 }
 
 fn insert_written(headers: &mut HeaderMap, written: Written) {

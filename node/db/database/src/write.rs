@@ -71,7 +71,7 @@ impl ScrapeWriter for Database {
 
 impl CompiledJob for WithIngest<Arc<JobRules>> {
     fn start_target(&self, labels: &LabelSet) -> Box<dyn TargetWriter> {
-        self.boxed(TargetSeries::new(Arc::clone(&self.value), labels))
+        self.boxed(TargetSeries::new(Arc::clone(&self.value), labels).charged_to(&self.ingest))
     }
 }
 

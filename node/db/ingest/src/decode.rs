@@ -34,6 +34,15 @@ pub enum DecodeError {
         /// Bytes allowed.
         limit: usize,
     },
+    /// Its series take more memory than a request may have.
+    #[error(
+        "the series of the request need more than {limit} bytes of memory, the most that this node gives to one request; \
+         send smaller requests, or raise --storage.memory"
+    )]
+    OverBudget {
+        /// Bytes allowed.
+        limit: usize,
+    },
     /// Not a snappy block.
     #[error("snappy: corrupt input")]
     Snappy,
@@ -88,6 +97,11 @@ impl std::fmt::Debug for SnappyBuffer {
 }
 
 impl SnappyBuffer {
+    /// Whether it is small enough to be kept between requests, when no pool is charged for it.
+    pub(crate) fn may_be_kept(&self) -> bool {
+        self.buffer.capacity() <= BUFFER_KEPT_BYTES
+    }
+
     /// Decodes one snappy block. Sizes are checked before anything is allocated.
     ///
     /// # Errors
@@ -113,7 +127,7 @@ impl SnappyBuffer {
         if claimed > compressed.len().saturating_mul(64).div_ceil(3) {
             return Err(DecodeError::Snappy);
         }
-        if self.buffer.capacity() > BUFFER_KEPT_BYTES && claimed <= BUFFER_KEPT_BYTES {
+        if !self.may_be_kept() && claimed <= BUFFER_KEPT_BYTES {
             self.buffer = Vec::new();
         }
         self.buffer.resize(claimed, 0);

@@ -1,13 +1,13 @@
 //! The handle that the functions of this crate take.
 
-use crate::import::ImportRoom;
 use crate::known::KnownSeries;
 use crate::refusals::RecentRefusals;
+use crate::room::{FairPool, MemoryRefusals};
 use crate::route::{SeriesIds, WriteBatcher};
+use crate::scrape::ScrapeMemory;
 use crate::split::Splitters;
 use crate::write::OwnSample;
 use base::compute::Lane;
-use base::memory::WriteRoom;
 use cluster::ClusterHandle;
 use db_client::query::OwnMetrics;
 use limits::LimitsHandle;
@@ -19,8 +19,12 @@ use storage::StorageHandle;
 #[derive(Debug)]
 pub struct IngestHandle {
     limits: Arc<LimitsHandle>,
-    write_room: WriteRoom,
-    import_room: ImportRoom,
+    write_room: FairPool,
+    import_room: FairPool,
+    unverified_room: FairPool,
+    proposal_room: FairPool,
+    scrape_memory: Arc<ScrapeMemory>,
+    memory_refusals: MemoryRefusals,
     writes: Lane,
     known: Arc<KnownSeries>,
     series_ids: SeriesIds,
@@ -37,8 +41,13 @@ impl IngestHandle {
     pub fn new(limits: Arc<LimitsHandle>) -> Self {
         let shares = limits.cluster().shares();
         Self {
-            write_room: WriteRoom::new(shares.write_room),
-            import_room: ImportRoom::new(shares.write_room),
+            write_room: FairPool::new("write_room", shares.write_room),
+            import_room: FairPool::new("imports", shares.write_room / 2),
+            unverified_room: FairPool::new("unverified", shares.write_room / 2),
+            // The other half is for the reserve, the part that exceeds the pool, imports, and the entries of other groups.
+            proposal_room: FairPool::new("proposals", shares.proposals / 2),
+            scrape_memory: Arc::new(ScrapeMemory::new(limits.cluster().config().storage.memory_bytes)),
+            memory_refusals: MemoryRefusals::default(),
             writes: Lane::for_writes(),
             known: Arc::new(KnownSeries::new(usize::try_from(shares.known_series).unwrap_or(usize::MAX))),
             series_ids: SeriesIds::default(),
@@ -69,14 +78,36 @@ impl IngestHandle {
         &self.limits
     }
 
-    /// Room for write requests that are being read, split or routed.
-    #[must_use]
-    pub fn write_room(&self) -> &WriteRoom {
+    /// The memory for write requests that are being read, split or routed.
+    pub(crate) fn write_room(&self) -> &FairPool {
         &self.write_room
     }
 
-    pub(crate) fn import_room(&self) -> &ImportRoom {
+    /// Limits all imports to half of [`Self::write_room`], so that live writes keep the other half.
+    pub(crate) fn import_room(&self) -> &FairPool {
         &self.import_room
+    }
+
+    /// The memory for bodies that are read before their request is authenticated.
+    #[must_use]
+    pub fn unverified_room(&self) -> &FairPool {
+        &self.unverified_room
+    }
+
+    /// The memory for the parts that this node has accepted as their leader. It is apart from [`Self::write_room`], because two nodes
+    /// whose pools are full of requests for each other would deadlock.
+    pub(crate) fn proposal_room(&self) -> &FairPool {
+        &self.proposal_room
+    }
+
+    pub(crate) fn scrape_memory(&self) -> &Arc<ScrapeMemory> {
+        &self.scrape_memory
+    }
+
+    /// The workspaces whose senders this node has refused with 503 for lack of memory.
+    #[must_use]
+    pub fn memory_refusals(&self) -> &MemoryRefusals {
+        &self.memory_refusals
     }
 
     /// Threads for large bodies of write requests.

@@ -21,6 +21,7 @@ pub use extras::{Extras, write_extras};
 pub use lines::{LINE_BYTES_MAX, LineOptions};
 pub use source::Source;
 
+use crate::room::{Claim, FairPool, Traffic};
 use crate::{IngestHandle, metrics};
 use base::scope::Scope;
 use base::task;
@@ -35,7 +36,6 @@ use model::limits::REQUEST_BODY_TIMEOUT;
 use source::{Feed, Frames, Reencoded};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// Bytes of a body of frames.
@@ -68,29 +68,29 @@ pub fn import<'a>(
     })
 }
 
-/// Limits all imports of a node to half of the memory for write requests, so that live writes keep the other half.
+/// The memory of one import.
 #[derive(Debug)]
-pub(crate) struct ImportRoom {
-    kibibytes: Arc<Semaphore>,
-    total: u32,
+struct ImportMemory {
+    of_imports: Claim,
+    _of_writes: Claim,
 }
 
-impl ImportRoom {
-    pub(crate) fn new(write_room_bytes: u64) -> Self {
-        let total = u32::try_from((write_room_bytes / 2) >> 10).unwrap_or(u32::MAX).max(1);
-        Self { kibibytes: Arc::new(Semaphore::new(total as usize)), total }
+impl ImportMemory {
+    /// Waits for `bytes` of the allowance for imports, and of the write pool. A larger import than the allowance takes all of it.
+    async fn take(node: &IngestHandle, workspace: &str, bytes: usize) -> Self {
+        let bytes = bytes.min(node.import_room().size_bytes());
+        let of_imports = wait_for(node.import_room(), workspace, bytes).await;
+        Self { of_imports, _of_writes: wait_for(node.write_room(), workspace, bytes).await }
     }
+}
 
-    /// Waits for `bytes` of this allowance and of the node's pool. A larger request than the allowance takes all of it.
-    async fn take(&self, node: &IngestHandle, bytes: usize) -> Option<[OwnedSemaphorePermit; 2]> {
-        let kibibytes = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX).min(self.total);
-        let own = Arc::clone(&self.kibibytes).acquire_many_owned(kibibytes).await.ok()?;
-        loop {
-            if let Some(shared) = node.write_room().take(kibibytes as usize * 1024) {
-                return Some([own, shared]);
-            }
-            tokio::time::sleep(RETRY_PAUSE).await;
+async fn wait_for(pool: &FairPool, workspace: &str, bytes: usize) -> Claim {
+    loop {
+        let claim = pool.claim(workspace, Traffic::Imports);
+        if claim.grow_to(bytes).await.is_ok() {
+            return claim;
         }
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 
@@ -113,7 +113,7 @@ pub struct Importer<'a> {
     applied: Summary,
     /// What reached no shard.
     filtered: Summary,
-    _memory: [OwnedSemaphorePermit; 2],
+    memory: ImportMemory,
 }
 
 impl<'a> Importer<'a> {
@@ -132,7 +132,7 @@ impl<'a> Importer<'a> {
         if node.cluster().meta().get().level < LEVEL_IMPORT {
             return Err(ImportError::OldBinaries);
         }
-        let memory = timeout(stall_max, node.import_room().take(node, input_bytes + WORKING_BYTES)).await;
+        let memory = timeout(stall_max, ImportMemory::take(node, &workspace.record.id, input_bytes + WORKING_BYTES)).await;
         Ok(Self {
             node,
             workspace: &workspace.record.id,
@@ -144,8 +144,14 @@ impl<'a> Importer<'a> {
             pending: Vec::new(),
             applied: Summary::default(),
             filtered: Summary::default(),
-            _memory: memory.ok().flatten().ok_or(ImportError::NoRoom)?,
+            memory: memory.map_err(|_| ImportError::NoRoom)?,
         })
+    }
+
+    /// The claim that covers the input. An upload that is received through it is cancelled if it stalls while other imports wait.
+    #[must_use]
+    pub fn claim(&self) -> &Claim {
+        &self.memory.of_imports
     }
 
     /// Names the HA replica of the series whose labels name none. An empty name means that they are of no replica.

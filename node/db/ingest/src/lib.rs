@@ -3,6 +3,7 @@
 //! | module | does |
 //! |---|---|
 //! | [`mod@write`] | the pipeline, which calls the modules below |
+//! | [`room`] | the memory of writes, shared fairly |
 //! | [`decode`] | snappy and protobuf, as slices of one buffer |
 //! | [`otlp`] | OpenTelemetry metrics, translated into series |
 //! | [`mod@scrape`] | the bodies of scrapes, turned into series |
@@ -25,6 +26,7 @@ pub mod known;
 pub mod metrics;
 pub mod otlp;
 pub mod refusals;
+pub mod room;
 pub mod route;
 pub mod scrape;
 pub mod self_metrics;

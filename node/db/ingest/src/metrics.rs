@@ -13,6 +13,7 @@ const SCRAPED_OUT_OF_ORDER: &str = "prometheus_target_scrapes_sample_out_of_orde
 const SCRAPED_OUT_OF_BOUNDS: &str = "prometheus_target_scrapes_sample_out_of_bounds_total";
 const KNOWN_LOOKUPS: &str = "flotilla_ingest_series_lookup_total";
 const KNOWN_SERIES: &str = "flotilla_ingest_known_series";
+const MEMORY_WAITS: &str = "flotilla_write_memory_waits_total";
 const RESENT_PARTS: &str = "flotilla_resent_write_parts_total";
 const UNFINISHED_PARTS: &str = "flotilla_unfinished_write_parts_total";
 
@@ -33,6 +34,10 @@ pub fn describe() {
     describe_counter!(SCRAPED_OUT_OF_ORDER, "Scraped samples that are older than the windows allow.");
     describe_counter!(SCRAPED_OUT_OF_BOUNDS, "Scraped samples that are too far in the future.");
     describe_gauge!(KNOWN_SERIES, "Series in the node's series cache.");
+    describe_counter!(
+        MEMORY_WAITS,
+        "Times that a write has waited for memory, by `pool`: `write_room`, `proposals`, `imports` or `unverified`."
+    );
     describe_counter!(RESENT_PARTS, "Parts of write requests that were sent to their leader again, because it did not know a series ID.");
     describe_counter!(
         UNFINISHED_PARTS,
@@ -98,6 +103,11 @@ pub fn count_known_series_lookups(predicted: u64, table: u64, new: u64) {
 pub fn set_known_series(series: u64, bytes: u64) {
     gauge!(KNOWN_SERIES).set(series as f64);
     base::metrics::set_memory_used("known_series", bytes);
+}
+
+/// Counts a write that begins to wait for memory.
+pub(crate) fn count_memory_wait(pool: &'static str) {
+    counter!(MEMORY_WAITS, "pool" => pool).increment(1);
 }
 
 /// Counts a part that is sent again with plain rows.

@@ -12,6 +12,7 @@ pub use outcome::{PartOutcome, RouteError};
 pub use remote::{serve, serve_each};
 
 use super::split::ShardWrite;
+use crate::room::Traffic;
 use crate::{IngestHandle, metrics};
 use base::span::{self, StageSite};
 use bytes::Bytes;
@@ -23,6 +24,7 @@ use rand::RngExt;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use storage::shard::LocalShard;
 use storage::shard::runner::{Outcome, QueuedWrite, WriteReceipt};
 use storage::shard::twin::Twin;
 use tokio::time::Instant;
@@ -31,13 +33,16 @@ use tsdb::verdict::PartVerdict;
 /// How long the parts of a request are retried before it fails with 503.
 pub const BUDGET: Duration = Duration::from_secs(10);
 const BACKOFF: Backoff = Backoff::doubling(Duration::from_millis(20), Duration::from_millis(500));
+/// How long a part holds the leader's memory at most. A shard that takes longer refuses further parts itself, and must not delay others.
+const CHARGE_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// What the rows of a part are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+pub(crate) enum Kind {
     Write,
+    /// Results of rules, and the metrics of the cluster itself.
+    Rule,
     Scrape,
-    RuleOutput,
     Import,
     /// An import from a backup.
     Restore,
@@ -64,24 +69,16 @@ struct Open {
     error: RouteError,
 }
 
-/// Writes the parts of one request, until `deadline`; `outcomes[i]` belongs to `parts[i]`.
+/// Writes the parts of one request, until `deadline`; `outcomes[i]` belongs to `parts[i]`. A scraped sample for a slot that another node
+/// has written counts as stored.
 ///
 /// Cancelling the future leaves parts that may or may not be applied; a retry of the same bytes is safe.
-pub async fn write(node: &IngestHandle, workspace: &str, parts: &[ShardWrite], deadline: Instant) -> Vec<PartOutcome> {
+pub(crate) async fn write(node: &IngestHandle, workspace: &str, kind: Kind, parts: &[ShardWrite], deadline: Instant) -> Vec<PartOutcome> {
     let request_id: u128 = rand::rng().random();
-    send(node, workspace, request_id, Kind::Write, parts, deadline).await
-}
-
-/// As [`write()`], for the results of rules.
-pub(crate) async fn write_rule_output(node: &IngestHandle, workspace: &str, parts: &[ShardWrite], deadline: Instant) -> Vec<PartOutcome> {
-    let request_id: u128 = rand::rng().random();
-    send(node, workspace, request_id, Kind::RuleOutput, parts, deadline).await
-}
-
-/// As [`write()`], for the parts of a scrape. A sample for a slot that another node has written counts as stored.
-pub(crate) async fn write_scrape(node: &IngestHandle, workspace: &str, parts: &[ShardWrite], deadline: Instant) -> Vec<PartOutcome> {
-    let request_id: u128 = rand::rng().random();
-    let mut outcomes = send(node, workspace, request_id, Kind::Scrape, parts, deadline).await;
+    let mut outcomes = send(node, workspace, request_id, kind, parts, deadline).await;
+    if kind != Kind::Scrape {
+        return outcomes;
+    }
     for outcome in &outcomes {
         if let PartOutcome::Final(verdict) = outcome {
             metrics::count_refused_scraped(workspace, verdict);
@@ -222,9 +219,9 @@ async fn round(node: &IngestHandle, workspace: &str, open: Vec<Open>, attempt: u
     let local = join_all(local.into_iter().map(|part| async move {
         let Open { batch_id, generation, ref rows, ref twin, .. } = part;
         let (is_restore, is_scrape) = (part.kind == Kind::Restore, part.kind == Kind::Scrape);
-        let is_rule_output = part.kind == Kind::RuleOutput;
+        let is_rule_output = part.kind == Kind::Rule;
         let of_shard = QueuedWrite { batch_id, generation, rows: rows.clone(), twin: twin.clone(), is_restore, is_scrape, is_rule_output };
-        let receipt = write_local(node, part.shard, of_shard, part.kind.is_import(), part.pause, left).await;
+        let receipt = write_local(node, part.shard, of_shard, part.kind, part.pause, left).await;
         record_stages(StageSite { node: node.cluster().store_id(), shard: part.shard }, receipt.queue_time, receipt.commit_time);
         (part, receipt.outcome)
     }));
@@ -247,7 +244,7 @@ fn write_local(
     node: &IngestHandle,
     shard: ShardId,
     part: QueuedWrite,
-    is_import: bool,
+    kind: Kind,
     pause: Option<Duration>,
     left: Duration,
 ) -> BoxFuture<'_, WriteReceipt> {
@@ -257,20 +254,46 @@ fn write_local(
         };
         local.group.stir();
         let outcome = async {
-            if is_import {
+            if kind.is_import() {
                 return storage::shard::import::submit(node.storage(), &local, part).await.into();
             }
             if let Err(error) = storage::shard::election::inherit(node.storage(), &local, &part).await {
                 return Outcome::Unavailable(error.to_string()).into();
             }
-            match limits::continuing::look_up(node.limits(), &local, &part).await {
-                Ok(lookup) => {
-                    local.queue.write_with(part, lookup, pause.and_then(|pause| node.batcher().wait(node.cluster(), pause))).await
-                }
-                Err(error) => Outcome::Unavailable(error.to_string()).into(),
-            }
+            queue_fairly(node, &local, part, kind, pause).await
         };
         let outcome = tokio::time::timeout(left, node.cluster().while_heard(node.cluster().store_id(), outcome)).await;
         outcome.ok().flatten().unwrap_or(Outcome::Unknown.into())
     })
+}
+
+/// Waits for the workspace's turn in the leader's memory, and then puts a part into the queue of its shard.
+async fn queue_fairly(
+    node: &IngestHandle,
+    local: &Arc<LocalShard>,
+    part: QueuedWrite,
+    kind: Kind,
+    pause: Option<Duration>,
+) -> WriteReceipt {
+    let traffic = match kind {
+        Kind::Rule => Traffic::Rules,
+        Kind::Scrape => Traffic::Scrapes,
+        Kind::Write | Kind::Import | Kind::Restore => Traffic::of_write(Some(part.rows.len())),
+    };
+    let claim = node.proposal_room().claim(local.workspace.as_str(), traffic);
+    if claim.admit(part.rows.len()).await.is_err() {
+        return Outcome::Overloaded.into();
+    }
+    let mut queued = std::pin::pin!(async {
+        match limits::continuing::look_up(node.limits(), local, &part).await {
+            Ok(lookup) if kind != Kind::Write => local.queue.write_urgent(part, lookup).await,
+            Ok(lookup) => local.queue.write_with(part, lookup, pause.and_then(|pause| node.batcher().wait(node.cluster(), pause))).await,
+            Err(error) => Outcome::Unavailable(error.to_string()).into(),
+        }
+    });
+    if let Ok(receipt) = tokio::time::timeout(CHARGE_TIME_MAX, &mut queued).await {
+        return receipt;
+    }
+    drop(claim);
+    queued.await
 }

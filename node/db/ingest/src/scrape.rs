@@ -8,6 +8,8 @@
 //! | `resolve` | From exposed labels to stored labels |
 //! | `catalog`, `label_store`, `metadata` | What is remembered of a target |
 //! | `batch`, `report` | The result of a slot, and its `up` and `scrape_*` series |
+//! | `memory` | The memory for catalogs and batches |
+//! | `slice` | Writes a batch |
 //! | `codec` | The form of a batch on disk |
 //!
 //! Only a new series has its labels parsed, relabeled and hashed. A known one is recognized by a hash of its text, usually at the
@@ -19,12 +21,14 @@ mod classic;
 mod codec;
 mod error;
 mod label_store;
+mod memory;
 mod metadata;
 mod protobuf;
 mod report;
 mod resolve;
 mod scan;
 mod sink;
+mod slice;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -34,17 +38,17 @@ pub(crate) use batch::Row;
 pub(crate) use catalog::Fate;
 pub use error::BodyError;
 pub(crate) use label_store::LabelReader;
+pub(crate) use memory::ScrapeMemory;
 pub use resolve::WorkspaceRules;
+pub use slice::{BatchSlice, write_batch};
 
 use crate::IngestHandle;
 use crate::admit::AdmitLimits;
-use crate::write::{Accepted, Source, WriteError, reserve};
 use base::compute::ComputeError;
-use base::scope::Scope;
 use catalog::Catalog;
 use cluster::view::Workspace;
 use exchange::text::Format;
-use futures::future::BoxFuture;
+use memory::TargetMemory;
 use metadata::{Metadata, SharedMetadata};
 use model::Labels;
 use model::histogram::{EXPONENTIAL_SCHEMA_MAX, EXPONENTIAL_SCHEMA_MIN};
@@ -121,6 +125,7 @@ pub struct TargetSeries {
     metadata: Metadata,
     /// The slot whose batch last had the metadata.
     metadata_sent_ms: i64,
+    memory: Arc<TargetMemory>,
 }
 
 type Recorded = (Arc<Batch>, Option<BodyError>);
@@ -131,7 +136,14 @@ impl TargetSeries {
     pub fn new(rules: Arc<JobRules>, labels: &LabelSet) -> Self {
         let visible = labels.iter().filter(|(name, value)| !name.starts_with("__") && !value.is_empty());
         let labels = Labels::from_sorted(visible.map(|(name, value)| (name.as_str(), value.as_str())));
-        Self { rules, labels, catalog: Arc::default(), metadata: Metadata::default(), metadata_sent_ms: i64::MIN }
+        let memory = Arc::new(TargetMemory::new(Arc::new(ScrapeMemory::new(u64::MAX))));
+        Self { rules, labels, catalog: Arc::default(), metadata: Metadata::default(), metadata_sent_ms: i64::MIN, memory }
+    }
+
+    /// Charges its series and samples to the memory of `node`. Without that, only the limits of a body apply.
+    #[must_use]
+    pub fn charged_to(self, node: &IngestHandle) -> Self {
+        Self { memory: Arc::new(TargetMemory::new(Arc::clone(node.scrape_memory()))), ..self }
     }
 
     /// Replaces the rules after a reload. Series that the next scrape no longer yields get stale markers.
@@ -184,7 +196,7 @@ impl TargetSeries {
     fn scan(&mut self, workspace: &WorkspaceRules<'_>, attempt: &Attempt, place: Place) -> Option<Recorded> {
         // The series of a workspace that was replaced by another of its name need no markers.
         let previous = if self.catalog.hash_key == workspace.hash_key { Arc::clone(&self.catalog) } else { Arc::default() };
-        let begin = || Scan::new(Resolver::new(&self.rules, &self.labels, workspace), &previous, attempt.slot_ms, place);
+        let begin = || Scan::new(Resolver::new(&self.rules, &self.labels, workspace), &previous, &self.memory, attempt.slot_ms, place);
         let (mut scan, mut error) = (begin(), None);
         // As in Prometheus, an empty body is valid in every format.
         let body = attempt.body.as_ref().filter(|body| !body.bytes.is_empty());
@@ -199,13 +211,16 @@ impl TargetSeries {
             (scan, counts) = (begin(), Counts { series_added: 0, ..counts });
         }
         let has_samples = body.is_some() && error.is_none();
-        if !has_samples {
+        // A target that has outgrown the memory gives all of it back.
+        if !has_samples && !error.as_ref().is_some_and(BodyError::is_out_of_memory) {
             scan.keep_previous();
         }
         let is_up = attempt.body.is_some() && error.is_none();
         scan.report(report::samples(attempt, &self.rules.settings, counts, is_up));
         scan.require_place()?;
         let (mut batch, catalog, described) = scan.finish();
+        // The margin lets histograms and exemplars vary while the pool is full.
+        self.memory.settle(catalog.bytes + batch.sample_bytes() + batch.record_bytes() / 8);
         self.catalog = catalog;
         if has_samples {
             let is_due = attempt.slot_ms.saturating_sub(self.metadata_sent_ms) >= METADATA_INTERVAL_MS;
@@ -220,7 +235,7 @@ impl TargetSeries {
     #[must_use]
     pub fn end(self, slot_ms: i64) -> Arc<Batch> {
         let Catalog { series, labels, hash_key, .. } = &*self.catalog;
-        let rows = catalog::stale_markers(series, &[], slot_ms);
+        let rows = catalog::stale_markers(series, &[], slot_ms).collect();
         Arc::new(Batch { rows, labels: labels.clone(), hash_key: *hash_key, ..Batch::default() })
     }
 
@@ -229,23 +244,4 @@ impl TargetSeries {
     pub fn metadata(&self) -> Arc<[FamilyMetadata]> {
         Arc::clone(&self.metadata.known.families)
     }
-}
-
-/// Writes a batch. A sample for a slot that another node has written is not an error.
-///
-/// # Errors
-/// See [`crate::write()`]. [`WriteError::Rejected`] names what the workspace's limits refused, also among stale markers and report
-/// series; the other samples are stored.
-pub fn write_batch<'a>(
-    node: &'a IngestHandle,
-    workspace: &'a Arc<Workspace>,
-    batch: &'a Arc<Batch>,
-) -> BoxFuture<'a, Result<Accepted, WriteError>> {
-    Box::pin(async move {
-        if batch.is_empty() {
-            return Ok(Accepted::Stored);
-        }
-        let _reservation = reserve(node, workspace, batch.split_bytes(false)).await?;
-        crate::write(node, workspace, &Scope::default(), Source::Scrape(Arc::clone(batch))).await.result
-    })
 }

@@ -1,5 +1,6 @@
 //! Splits a request into one buffer of rows for each shard.
 
+mod budget;
 mod exemplars;
 mod expected;
 mod labels;
@@ -16,7 +17,7 @@ use crate::decode::{
     BadHistogram, BodyLimits, DecodeError, LabelBytes, RawSeries, Samples, SeriesBody, SeriesMetadata, SeriesReader, SnappyBuffer, Version,
     WriteRequestReader,
 };
-use crate::known::{Entry, Learned, Lookup, SymbolHashes};
+use crate::known::{Entry, Lookup, SymbolHashes};
 use crate::twins;
 pub use db_client::write::RuleSample;
 pub(crate) use exemplars::encode_labels;
@@ -59,7 +60,7 @@ impl Splitters {
         let mut splitter = self.idle.lock().pop().unwrap_or_default();
         let result = work(&mut splitter);
         let mut idle = self.idle.lock();
-        if idle.len() < SPLITTERS_KEPT {
+        if idle.len() < SPLITTERS_KEPT && splitter.snappy.may_be_kept() {
             idle.push(splitter);
         }
         result
@@ -116,11 +117,15 @@ fn split_decoded(scratch: &mut Scratch, version: Version, decoded: &[u8], rules:
             }
         }
         ordinal = ordinal.saturating_add(1);
+        if ordinal.is_multiple_of(budget::CHECK_SERIES) {
+            splitting.check_budget()?;
+        }
     }
     // Metadata of version 1 belongs to no series, so a label scope cannot be checked for it.
     for metadata in reader.metadata().iter().filter(|_| rules.required.is_empty()) {
         splitting.family(metadata.family, metadata.says);
     }
+    splitting.check_budget()?;
     let request = splitting.finish(rules.hash_key);
     (scratch.known_key, scratch.symbol_hashes) = (Some(key), hashes);
     Ok(request)
@@ -132,6 +137,8 @@ struct Splitting<'g, 'b> {
     request: SplitRequest,
     /// The last metadata of each metric family.
     families: BTreeMap<Cow<'b, str>, SeriesMetadata<'b>>,
+    /// What they take, here and in the parts.
+    family_bytes: usize,
     rules: &'g SplitRules<'g>,
     lookup: Option<Lookup<'g>>,
     version: Version,
@@ -150,6 +157,7 @@ impl<'g, 'b> Splitting<'g, 'b> {
             parts: OpenParts::new(rules.generations, body_bytes),
             request: SplitRequest::default(),
             families: BTreeMap::new(),
+            family_bytes: 0,
             rules,
             lookup,
             version,
@@ -246,7 +254,7 @@ impl<'g, 'b> Splitting<'g, 'b> {
                     && let Some((metadata, name)) = metadata.zip(metric_name(&after))
                     && let Ok(family) = std::str::from_utf8(family_of(name, metadata.kind))
                 {
-                    self.families.insert(Cow::Owned(family.to_owned()), metadata);
+                    self.keep_family(Cow::Owned(family.to_owned()), metadata);
                 }
             }
         }
@@ -282,9 +290,11 @@ impl<'g, 'b> Splitting<'g, 'b> {
         }
         if body.histograms > 0 {
             self.histograms(&mut adding, body, labels)?;
+            self.check_budget()?;
         }
         if body.exemplars > 0 {
             self.exemplars(&adding, body)?;
+            self.check_budget()?;
         }
         if let Some((refusal, lost)) = adding.refused {
             self.request.refuse(ordinal, refusal, lost, labels);
@@ -315,10 +325,6 @@ impl<'g, 'b> Splitting<'g, 'b> {
         self.learn(ordinal, missed);
         let was_routed = missed.is_some() && self.lookup.as_ref().is_some_and(|lookup| lookup.was_routed(identified.fp128));
         if was_routed { Identified { region: &[], ..identified } } else { identified }
-    }
-
-    fn learn(&mut self, ordinal: u32, missed: Option<Entry>) {
-        self.request.learned.extend(missed.map(|entry| Learned { ordinal, entry }));
     }
 
     /// Removes the HA replica label, and returns the number of the replica, or 0 if there is none.
@@ -356,6 +362,7 @@ impl<'g, 'b> Splitting<'g, 'b> {
         body.each_histogram(|histogram| {
             let (timestamp_ms, start_ms) = (histogram.timestamp_ms, histogram.start_ms);
             match histogram.checked() {
+                Ok(_) if self.is_part_over_budget(adding) => {}
                 Ok(histogram) => self.record(adding, Record { timestamp_ms, start_ms, value: Value::Histogram(Arc::new(histogram)) }),
                 Err(error) => bad = Some(bad.take().map_or((error, 1), |(first, lost)| (first, lost + 1))),
             }
@@ -369,7 +376,7 @@ impl<'g, 'b> Splitting<'g, 'b> {
 
     fn family(&mut self, family: &'b [u8], says: SeriesMetadata<'b>) {
         if let Ok(family) = std::str::from_utf8(family) {
-            self.families.insert(Cow::Borrowed(family), says);
+            self.keep_family(Cow::Borrowed(family), says);
         }
     }
 

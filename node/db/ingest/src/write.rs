@@ -2,6 +2,7 @@
 
 mod error;
 mod internal;
+mod memory;
 mod order;
 mod otlp;
 mod result;
@@ -11,17 +12,18 @@ mod tests;
 pub use crate::split::RuleSample;
 pub use db_client::write::OwnSample;
 pub use error::{ForbiddenCause, RefusedBacklog, RejectedCause, UnavailableCause, WriteError};
+pub use memory::Reservation;
 pub use otlp::{Exported, OtlpRequest, write_otlp};
 pub use result::{Accepted, WriteOutcome, Written};
 
 use crate::IngestHandle;
 use crate::admit::AdmitLimits;
-use crate::decode::{BodyLimits, Version, claimed_bytes};
+use crate::decode::{BodyLimits, DecodeError, Version, claimed_bytes};
 use crate::known::KnownSeries;
 use crate::metrics;
 use crate::otlp::{OtlpError, StaleMarker, endings, translate};
-use crate::route::{self, PartOutcome};
-use crate::scrape::Batch;
+use crate::route::{self, Kind, PartOutcome};
+use crate::scrape::{Batch, BatchSlice};
 use crate::split::{ShardWrite, SplitRequest, SplitRules, Splitter};
 use base::scope::Scope;
 use base::span;
@@ -29,36 +31,22 @@ use bytes::Bytes;
 use cluster::view::Workspace;
 use futures::future::BoxFuture;
 use limits::leases::{self, Metered};
+use memory::SplitBudget;
 use meta::LEVEL_QUOTAS;
 use model::ShardId;
 use model::backoff::Backoff;
-use model::limits::REMOTE_WRITE_DECODED_BYTES_MAX;
 use result::conclude;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
-const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// When a sender should repeat a write that has failed for now.
+pub const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How long a newer shard map is waited for before the shards are asked again.
 const MAP_BACKOFF: Backoff = Backoff::doubling(Duration::from_millis(100), Duration::from_secs(2));
 /// Bodies that decode to at most this are split on the reactor's thread: it takes about a millisecond, two if all series are new.
 const INLINE_BYTES: usize = 1 << 20;
-
-/// Memory that is reserved for the body of a write, until this is dropped.
-#[derive(Debug)]
-pub struct Reservation(OwnedSemaphorePermit);
-
-impl Reservation {
-    /// Raises the reservation to `bytes` in total, for a body of unknown length as it arrives.
-    ///
-    /// # Errors
-    /// [`WriteError::NoRoom`] if other writes hold the memory.
-    pub fn extend_to(&mut self, node: &IngestHandle, bytes: usize) -> Result<(), WriteError> {
-        node.write_room().extend_to(&mut self.0, bytes).then_some(()).ok_or(WriteError::NoRoom { retry_after: RETRY_AFTER })
-    }
-}
 
 /// Where the samples of a write come from.
 #[derive(Debug)]
@@ -69,7 +57,7 @@ pub enum Source {
         version: Version,
         /// The body, still compressed.
         body: Bytes,
-        /// The memory for the body, from [`reserve`].
+        /// The memory of the write.
         reservation: Reservation,
     },
     /// The points of an OTLP export request, from [`write_otlp`].
@@ -81,7 +69,14 @@ pub enum Source {
     /// Results of rules, a few thousand at most. They are validated and metered; the scope and relabel rules do not apply to them.
     Rules(Arc<[RuleSample]>),
     /// One slot of a scraped target, from [`crate::scrape::write_batch`]. It is relabeled already, and the scope does not apply to it.
-    Scrape(Arc<Batch>),
+    Scrape {
+        /// All samples of the slot.
+        batch: Arc<Batch>,
+        /// Those that are written now.
+        slice: BatchSlice,
+        /// The memory of the write.
+        reservation: Reservation,
+    },
 }
 
 impl Source {
@@ -89,22 +84,22 @@ impl Source {
         !matches!(self, Self::Internal(_) | Self::StaleMarkers(_))
     }
 
-    /// Extends the reservation of a remote write body to what it takes decoded, and once more as rows on their way to the shards.
-    async fn reserve_decoded(self, node: &IngestHandle) -> Result<Self, WriteError> {
-        let Self::RemoteWrite { version, body, reservation: Reservation(room) } = self else { return Ok(self) };
-        let decoded = claimed_bytes(&body).min(REMOTE_WRITE_DECODED_BYTES_MAX);
-        let room = node.write_room().grow(room, 2 * decoded).await.ok_or(WriteError::NoRoom { retry_after: RETRY_AFTER })?;
-        Ok(Self::RemoteWrite { version, body, reservation: Reservation(room) })
+    /// The other sources are small, and never wait for memory.
+    fn reservation(&self) -> Option<&Reservation> {
+        match self {
+            Self::RemoteWrite { reservation, .. } | Self::Scrape { reservation, .. } => Some(reservation),
+            Self::Otlp(request) => Some(&request.reservation),
+            Self::StaleMarkers(_) | Self::Internal(_) | Self::Rules(_) => None,
+        }
     }
-}
 
-/// Reserves memory for a body of `bytes` before it is read. A workspace over its ingestion rate waits for the others first.
-///
-/// # Errors
-/// [`WriteError::NoRoom`] if other writes hold the memory.
-pub async fn reserve(node: &IngestHandle, workspace: &Workspace, bytes: usize) -> Result<Reservation, WriteError> {
-    node.limits().precedence().give_way(&workspace.record.id).await;
-    node.write_room().take(bytes).map(Reservation).ok_or(WriteError::NoRoom { retry_after: RETRY_AFTER })
+    fn kind(&self) -> Kind {
+        match self {
+            Self::RemoteWrite { .. } | Self::Otlp(_) | Self::StaleMarkers(_) => Kind::Write,
+            Self::Internal(_) | Self::Rules(_) => Kind::Rule,
+            Self::Scrape { .. } => Kind::Scrape,
+        }
+    }
 }
 
 /// Writes the samples of `source` to a workspace, if all its series are in `scope`.
@@ -119,7 +114,6 @@ pub fn write<'a>(node: &'a IngestHandle, workspace: &'a Arc<Workspace>, scope: &
 async fn run_stages(node: &IngestHandle, workspace: &Arc<Workspace>, scope: &Scope, source: Source) -> Result<WriteOutcome, WriteError> {
     span::set_workspace(&workspace.record.id);
     let splitting = span::stage("split");
-    let source = source.reserve_decoded(node).await?;
     let mut context = WriteContext::new(node, workspace, scope, &source);
     let mut split = context.split(Some(node.known())).await?;
     drop(splitting);
@@ -155,13 +149,7 @@ impl<'a> WriteContext<'a> {
     /// Decodes and validates the source, and sorts its rows by shard. The rows of `known` series have no labels.
     async fn split(&self, known: Option<&Arc<KnownSeries>>) -> Result<SplitRequest, WriteError> {
         match self.source {
-            Source::RemoteWrite { version, body, .. } => {
-                let (version, body, is_small) = (*version, body.clone(), claimed_bytes(body) <= INLINE_BYTES);
-                let work = move |splitter: &mut Splitter, _: &Workspace, rules: &SplitRules<'_>| {
-                    Ok(splitter.split(version, &body, &BodyLimits::default(), rules)?)
-                };
-                self.split_with(known, is_small, work).await
-            }
+            Source::RemoteWrite { version, body, reservation } => self.split_remote_write(known, *version, body, reservation).await,
             Source::Otlp(request) => loop {
                 let (message, attempt) = (request.message.clone(), request.attempt());
                 let work = move |splitter: &mut Splitter, workspace: &Workspace, rules: &SplitRules<'_>| {
@@ -169,7 +157,7 @@ impl<'a> WriteContext<'a> {
                     Ok(translate(splitter, &message, &translation, rules)?)
                 };
                 let result = self.split_with(known, request.is_small(), work).await;
-                if !matches!(result, Err(WriteError::Otlp(OtlpError::TooManySeries { .. }))) || !request.raise_budget(self.node).await? {
+                if !matches!(result, Err(WriteError::Otlp(OtlpError::TooManySeries { .. }))) || !request.raise_budget().await? {
                     return result;
                 }
             },
@@ -179,14 +167,44 @@ impl<'a> WriteContext<'a> {
                     move |splitter: &mut Splitter, _: &Workspace, rules: &SplitRules<'_>| Ok(endings::split(splitter, &markers, rules));
                 self.split_with(None, false, work).await
             }
-            Source::Scrape(batch) => {
-                let (batch, has_all_labels) = (Arc::clone(batch), known.is_none());
-                let is_small = batch.split_bytes(has_all_labels) <= INLINE_BYTES;
-                let work = move |_: &mut Splitter, _: &Workspace, rules: &SplitRules<'_>| batch.split(rules, has_all_labels);
-                self.split_with(None, is_small, work).await
+            Source::Scrape { batch, slice, reservation } => {
+                let has_all_labels = known.is_none();
+                let bytes = batch.split_bytes(slice, has_all_labels);
+                reservation.grow_to(bytes).await?;
+                let batch = Arc::clone(batch);
+                let slice = slice.clone();
+                let work = move |_: &mut Splitter, _: &Workspace, rules: &SplitRules<'_>| batch.split_slice(&slice, rules, has_all_labels);
+                let split = self.split_with(None, bytes <= INLINE_BYTES, work).await?;
+                reservation.claim().shrink_to(split.bytes());
+                Ok(split)
             }
             Source::Internal(samples) => Ok(internal::split(&self.workspace, samples)),
             Source::Rules(samples) => internal::split_rules(&self.workspace, samples, &self.admit),
+        }
+    }
+
+    /// Splits within a budget that is reserved first, and again within a larger one if that does not suffice.
+    async fn split_remote_write(
+        &self,
+        known: Option<&Arc<KnownSeries>>,
+        version: Version,
+        body: &Bytes,
+        reservation: &Reservation,
+    ) -> Result<SplitRequest, WriteError> {
+        let mut budget = SplitBudget::first(version, body, self.node.cluster().config().storage.memory_bytes);
+        let mut is_small = claimed_bytes(body) <= INLINE_BYTES;
+        loop {
+            reservation.grow_to(budget.total_bytes()).await?;
+            let input = body.clone();
+            let bytes_max = budget.rows_bytes;
+            let work = move |splitter: &mut Splitter, _: &Workspace, rules: &SplitRules<'_>| {
+                Ok(splitter.split(version, &input, &BodyLimits::default(), &SplitRules { bytes_max, ..*rules })?)
+            };
+            match self.split_with(known, is_small, work).await {
+                Err(WriteError::Decode(DecodeError::OverBudget { .. })) => budget = budget.raised()?,
+                result => return result.inspect(|split| reservation.claim().shrink_to(body.len() + split.bytes())),
+            }
+            is_small = false;
         }
     }
 
@@ -203,7 +221,9 @@ impl<'a> WriteContext<'a> {
         let (workspace, splitters, known) = (Arc::clone(&self.workspace), Arc::clone(node.splitters()), known.cloned());
         // Older binaries would store the samples of both HA replicas.
         let is_understood = node.cluster().meta().get().level >= LEVEL_QUOTAS;
+        let reservation = self.source.reservation().cloned();
         let work = move || {
+            let _reservation = reservation;
             let generations = workspace.generations.as_ref().map_err(|error| UnavailableCause::ShardMap(*error))?;
             let rules = SplitRules {
                 known: known.as_deref(),
@@ -246,7 +266,7 @@ impl<'a> WriteContext<'a> {
     async fn send_by_newest_map(&mut self, split: &mut SplitRequest) -> Result<Vec<PartOutcome>, WriteError> {
         let mut wait = MAP_BACKOFF.first();
         loop {
-            let outcomes = self.send_with_missing_labels(&split.parts).await?;
+            let outcomes = self.send_with_missing_labels(std::mem::take(&mut split.parts)).await?;
             if !outcomes.iter().any(|outcome| matches!(outcome, PartOutcome::StaleMap(_))) || Instant::now() + wait >= self.deadline {
                 return Ok(outcomes);
             }
@@ -256,20 +276,21 @@ impl<'a> WriteContext<'a> {
                 self.workspace = newer;
             }
             wait = MAP_BACKOFF.after(wait);
-            // The reservation covers only one set of rows.
             drop(std::mem::take(split));
             *split = self.split(Some(self.node.known())).await?;
         }
     }
 
     /// Sends the parts of one split, those with unknown series once more with their labels.
-    async fn send_with_missing_labels(&self, parts: &[ShardWrite]) -> Result<Vec<PartOutcome>, WriteError> {
-        let outcomes = self.send(parts).await;
+    async fn send_with_missing_labels(&self, mut parts: Vec<ShardWrite>) -> Result<Vec<PartOutcome>, WriteError> {
+        let outcomes = self.send(&parts).await;
         if !outcomes.contains(&PartOutcome::NeedsLabels) {
             return Ok(outcomes);
         }
+        // The reservation covers only one set of rows.
+        parts.iter_mut().for_each(|part| part.rows = Bytes::new());
         let whole = self.split(None).await?;
-        let Again { parts, mut outcomes, accepted } = Again::of(parts, whole.parts, outcomes);
+        let Again { parts, mut outcomes, accepted } = Again::of(&parts, whole.parts, outcomes);
         metrics::count_ingested(&self.workspace.record.id, accepted);
         outcomes.extend(self.send(&parts).await);
         Ok(outcomes)
@@ -278,18 +299,16 @@ impl<'a> WriteContext<'a> {
     async fn send(&self, parts: &[ShardWrite]) -> Vec<PartOutcome> {
         let Self { node, deadline, .. } = *self;
         let id = &self.workspace.record.id;
-        if matches!(self.source, Source::Scrape(_)) {
-            return route::write_scrape(node, id, parts, deadline).await;
-        }
-        if !parts.iter().any(|part| part.follows) {
-            return match self.source {
-                Source::Rules(_) => route::write_rule_output(node, id, parts, deadline).await,
-                _ => route::write(node, id, parts, deadline).await,
-            };
+        let kind = self.source.kind();
+        if order::is_one_turn(parts) {
+            return route::write(node, id, kind, parts, deadline).await;
         }
         let mut turns = order::Turns::new(parts);
         while let Some(next) = turns.next_parts() {
-            turns.record(Box::pin(route::write(node, id, &next, deadline)).await);
+            turns.record(Box::pin(route::write(node, id, kind, &next, deadline)).await);
+            if Instant::now() >= deadline {
+                break;
+            }
         }
         turns.finish()
     }

@@ -5,7 +5,7 @@
 
 mod room;
 
-pub use room::{HeadRoom, UnverifiedBody, WriteRoom};
+pub use room::HeadRoom;
 
 use crate::metrics;
 use model::limits;

@@ -108,7 +108,7 @@ pub enum FetchError {
     #[error("the response has no access_token")]
     NoToken,
     /// The node is shutting down, or lacked the workers, memory or name lookups for the request. It says nothing about the server.
-    #[error("the node is too busy to process the response")]
+    #[error("the node is too busy to process the response: it lacks memory (raise --storage.memory) or name lookups")]
     Busy,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A response that does not fit waits. One at a time may exceed the pool, so that every response can end, whatever its size. A waiting
 //! response cancels those that have stalled. If it is no larger than usual for its target, it also cancels those that are, so responses
-//! that never end cannot keep a healthy target waiting.
+//! that never end cannot keep a healthy target waiting. The last sixteenth of the pool is kept for small responses.
 
 use super::FetchError;
 use parking_lot::Mutex;
@@ -146,17 +146,19 @@ impl Pool {
         let (more, is_overdrawn) = (total_bytes - claim.bytes, state.is_overdrawn_by(claim.id));
         // A cancelled response waits until it is dropped.
         let Some(own) = state.readers.get_mut(&claim.id) else { return false };
+        let is_small = total_bytes <= self.bytes_max / 32;
+        let bytes_max = if is_small { self.bytes_max } else { self.bytes_max - self.bytes_max / 16 };
         if is_overdrawn {
             state.overdrawn = Some((claim.id, total_bytes));
-        } else if state.used_bytes + more <= self.bytes_max {
+        } else if state.used_bytes + more <= bytes_max {
             state.used_bytes += more;
         } else if state.overdrawn.is_none() {
             state.overdrawn = Some((claim.id, total_bytes));
             state.used_bytes -= claim.bytes;
             self.released.notify_waiters();
         } else {
-            let has_priority = total_bytes <= own.usual_bytes.min(self.bytes_max) && claim.progress.waited() >= PATIENCE;
-            state.make_room(has_priority.then_some(more), self.bytes_max);
+            let has_priority = total_bytes <= own.usual_bytes.min(bytes_max) && claim.progress.waited() >= PATIENCE;
+            state.make_room(has_priority.then_some(more), bytes_max);
             return false;
         }
         own.bytes = total_bytes;

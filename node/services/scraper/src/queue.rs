@@ -38,7 +38,7 @@ const FLUSH_POLL: Duration = Duration::from_millis(20);
 /// How long a stopping node waits for its last batches to reach the disk.
 const LAST_SPOOL_MAX: Duration = Duration::from_secs(1);
 
-/// The batches of this node that are not written yet. It is bounded: when it is full, the oldest batches are dropped and counted.
+/// The batches of this node that are not written yet. It is bounded: when it is full, old batches are dropped and counted.
 #[derive(Debug)]
 pub struct WriteQueue {
     backlog: Mutex<Backlog<Write>>,

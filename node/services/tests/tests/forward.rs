@@ -204,7 +204,7 @@ async fn both_protocols_carry_their_headers_exemplars_and_metadata() {
     let symbols = ["", "__name__", "work_total", "trace_id", "abc", "Work done.", "seconds"].map(str::to_owned).to_vec();
     let body = snap::raw::Encoder::new().compress_vec(&wire::Request2 { symbols, timeseries }.encode_to_vec()).unwrap();
     let (ingest, workspace) = (&sender.node.services.db.ingest, sender.node.workspace());
-    let reservation = ingest::write::reserve(ingest, &workspace, body.len()).await.unwrap();
+    let reservation = ingest::write::Reservation::begin(ingest, &workspace, ingest::room::Traffic::Writes).await;
     let source = Source::RemoteWrite { version: ingest::decode::Version::V2, body: body.into(), reservation };
     ingest::write(ingest, &workspace, &Default::default(), source).await.result.unwrap();
     sleep(Duration::from_secs(30)).await;

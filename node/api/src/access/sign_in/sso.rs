@@ -58,7 +58,7 @@ pub(super) async fn complete(node: &ApiHandle, head: &Parts, body: Body, trail: 
 }
 
 async fn sign_in(node: &ApiHandle, provider: &Provider, head: &Parts, body: Body, trail: &mut Trail) -> Result<Response, SignInError> {
-    let (bytes, _charged) = body::read(node.ingest().write_room(), &head.headers, body, BODY_LIMITS).await.map_err(SignInError::Refused)?;
+    let (bytes, _charged) = body::read(node, None, &head.headers, body, BODY_LIMITS).await.map_err(SignInError::Refused)?;
     let gate = node.gate();
     let (person, mut roles) = match serde_json::from_slice::<Step>(&bytes).map_err(|_| SignInError::Malformed)? {
         Step::Code(authorization) => (identify(node, provider, &authorization).await?, Vec::new()),

@@ -6,7 +6,9 @@ use super::{BODY_BYTES_MAX, ImportError, Importer, STALL_MAX, Summary};
 use crate::admit::series_text;
 use crate::decode::{self, BodyLimits, DecodeError, SeriesReader, SnappyBuffer, Version, WriteRequestReader, claimed_bytes};
 use crate::split::texts_of;
-use crate::write::{Accepted, ForbiddenCause, RefusedBacklog, RejectedCause, UnavailableCause, WriteError, WriteOutcome, Written, reserve};
+use crate::write::{
+    Accepted, ForbiddenCause, RefusedBacklog, RejectedCause, Reservation, UnavailableCause, WriteError, WriteOutcome, Written,
+};
 use crate::{IngestHandle, route};
 use base::scope::Scope;
 use bytes::Bytes;
@@ -38,13 +40,21 @@ impl Backlog {
     ///
     /// # Errors
     /// The body is malformed or too large, or the node lacks memory or the time.
-    pub async fn read(node: &IngestHandle, workspace: &Workspace, version: Version, body: Bytes) -> Result<Self, WriteError> {
-        let memory = reserve(node, workspace, claimed_bytes(&body).min(BODY_BYTES_MAX)).await?;
+    pub async fn read(
+        node: &IngestHandle,
+        workspace: &Workspace,
+        version: Version,
+        body: Bytes,
+        reservation: Reservation,
+    ) -> Result<Self, WriteError> {
+        let body_bytes = body.len();
+        reservation.grow_to(body_bytes + claimed_bytes(&body).min(BODY_BYTES_MAX)).await?;
         let window_ms = workspace.record.limits.late_window_ms.max(workspace.record.limits.out_of_order_window_ms);
         let live_from_ms = node.cluster().time().now().map_err(UnavailableCause::NoTime)?.saturating_sub(window_ms) + MARGIN_MS;
         let survey = move || {
-            let _memory = memory;
-            Self::survey(version, body, live_from_ms)
+            let result = Self::survey(version, body, live_from_ms);
+            reservation.claim().shrink_to(body_bytes);
+            result
         };
         Ok(node.writes().run(survey).await??)
     }

@@ -30,7 +30,7 @@ pub struct Extras {
 pub async fn write_extras(node: &IngestHandle, workspace: &Arc<Workspace>, extras: Extras) -> Result<(), ImportError> {
     let target = Arc::clone(workspace);
     let parts = task::blocking(move || parts(&target, &extras)).await.map_err(ImportError::unavailable)??;
-    for outcome in route::write(node, &workspace.record.id, &parts, route::deadline(node)).await {
+    for outcome in route::write(node, &workspace.record.id, route::Kind::Write, &parts, route::deadline(node)).await {
         match outcome {
             PartOutcome::Final(_) => {}
             PartOutcome::Unfinished(error) => return Err(ImportError::Unavailable { reason: error.to_string() }),

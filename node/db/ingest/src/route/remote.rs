@@ -138,7 +138,7 @@ fn to_wire(part: &Open, rows: Bytes) -> WritePart {
         is_import: part.kind.is_import(),
         is_restore: part.kind == Kind::Restore,
         is_scrape: part.kind == Kind::Scrape,
-        is_rule_output: part.kind == Kind::RuleOutput,
+        is_rule_output: part.kind == Kind::Rule,
         pause_ms: part.pause.map_or(0, |pause| u32::try_from(pause.as_millis()).unwrap_or(u32::MAX)),
         twin: part.twin.as_ref().map(|twin| WireTwin { cluster: twin.cluster.to_string(), replica: twin.replica.to_string() }),
     }
@@ -206,8 +206,14 @@ async fn write_part(node: &IngestHandle, part: WritePart, left: Duration) -> Wri
         return Outcome::Unavailable("batch id is not 16 bytes".to_owned()).into();
     };
     let twin = twin.map(|twin| Arc::new(Twin { cluster: twin.cluster.into(), replica: twin.replica.into() }));
+    let kind = match (is_import, is_scrape, is_rule_output) {
+        (true, ..) => Kind::Import,
+        (_, true, _) => Kind::Scrape,
+        (.., true) => Kind::Rule,
+        _ => Kind::Write,
+    };
     let queued = QueuedWrite { batch_id, generation, rows, twin, is_restore, is_scrape, is_rule_output };
-    write_local(node, ShardId(shard), queued, is_import, pause, left).await
+    write_local(node, ShardId(shard), queued, kind, pause, left).await
 }
 
 /// Replaces packed rows with plain ones, and returns the series IDs for the reply. Returns `None` if that is not possible.

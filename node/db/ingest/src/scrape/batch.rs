@@ -9,11 +9,12 @@ use crate::split::sink::PointExemplar;
 use db_client::scrape::ReportSeries;
 use model::Timestamp;
 use std::ops::Range;
+use std::sync::atomic::AtomicUsize;
 use tsdb::record::Value;
 use tsdb::rows::labels_of;
 
 /// Bytes of a row with one float and without labels, in a part.
-const ROW_BYTES: usize = 61;
+pub(super) const ROW_BYTES: usize = 61;
 
 /// One sample.
 #[derive(Clone, Debug)]
@@ -59,6 +60,8 @@ pub struct Batch {
     pub(crate) needed_label_bytes: usize,
     /// Bytes of the labels of all rows.
     pub(crate) row_label_bytes: usize,
+    /// How many of `rows` an unfinished write has stored.
+    pub(super) written_rows: AtomicUsize,
 }
 
 impl Batch {
@@ -93,10 +96,9 @@ impl Batch {
         self.samples() == 0 && self.discarded == Contents::default()
     }
 
-    /// About the memory that [`Batch::split`] takes.
-    pub(crate) fn split_bytes(&self, has_all_labels: bool) -> usize {
-        let labels = if has_all_labels { self.labels.bytes() + self.row_label_bytes } else { 2 * self.needed_label_bytes };
-        self.samples() as usize * ROW_BYTES + self.record_bytes() + labels + self.metadata.bytes
+    /// The memory of its samples, which it shares with no other batch.
+    pub(super) fn sample_bytes(&self) -> usize {
+        self.samples() as usize * size_of::<Row>() + self.record_bytes()
     }
 
     pub(super) fn record_bytes(&self) -> usize {

@@ -3,10 +3,12 @@
 use super::batch::Row;
 use super::label_store::{LabelRange, LabelReader, LabelStore, LabelWriter};
 use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
 use model::Timestamp;
 use model::hash::Identity;
 use model::sample::stale_nan;
 use tsdb::record::Value;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// A catalog with at most these series and bytes of labels is rebuilt in about a millisecond.
 const SMALL: (usize, usize) = (8192, 1 << 20);
@@ -65,8 +67,10 @@ pub(super) struct Catalog {
     pub(super) labels: LabelStore,
     /// The workspace's key of the hashes in `series`.
     pub(super) hash_key: u64,
-    /// Whether several series are stored under the same labels.
+    /// Whether several series may be stored under the same labels.
     pub(super) has_collisions: bool,
+    /// Its memory.
+    pub(super) bytes: usize,
 }
 
 impl Catalog {
@@ -76,9 +80,12 @@ impl Catalog {
             series.iter_mut().for_each(|series| series.stored.labels = writer.push(reader.get(series.stored.labels)));
             labels = writer.finish();
         }
-        let mut seen = Seen::default();
-        let has_collisions = series.iter().any(|series| series.fate == Fate::Stored && !seen.insert(&series.stored, 0));
-        Self { series, labels, hash_key, has_collisions }
+        let mut hashes = Vec::with_capacity(series.len());
+        hashes.extend(series.iter().filter(|series| series.fate == Fate::Stored).map(|series| series.stored.fp128[0]));
+        hashes.sort_unstable();
+        let has_collisions = hashes.windows(2).any(|pair| pair[0] == pair[1]);
+        let bytes = size_of_val(&*series) + labels.compressed_bytes();
+        Self { series, labels, hash_key, has_collisions, bytes }
     }
 
     pub(super) fn is_small(&self) -> bool {
@@ -86,30 +93,66 @@ impl Catalog {
     }
 }
 
-/// A set of pairs of a stored series and a timestamp.
-#[derive(Default)]
-pub(super) struct Seen(HashTable<([u64; 2], Timestamp)>);
+/// How a series occurs in a scrape.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Presence {
+    Absent,
+    Untracked,
+    Tracked,
+}
 
-impl Seen {
-    /// Returns whether the pair is new.
-    pub(super) fn insert(&mut self, series: &Stored, timestamp_ms: Timestamp) -> bool {
-        let hash = |(fp128, ms): &([u64; 2], Timestamp)| xxhash_rust::xxh3::xxh3_64_with_seed(&ms.to_le_bytes(), fp128[0]);
-        let pair = (series.fp128, timestamp_ms);
-        let is_new = self.0.find(hash(&pair), |other| *other == pair).is_none();
-        if is_new {
-            self.0.insert_unique(hash(&pair), pair, hash);
-        }
-        is_new
+/// Returns the series that are present, in `order`. It reuses the memory of `new`, whose series are in that order already.
+pub(super) fn merge(previous: &[Series], mut new: Vec<Series>, order: &[u32], presence: &[Presence]) -> Box<[Series]> {
+    let mut of_new = presence[previous.len()..].iter();
+    new.retain(|_| of_new.next() != Some(&Presence::Absent));
+    let mut unplaced = new.len();
+    if let Some(filler) = previous.first() {
+        new.reserve_exact(order.len() - new.len());
+        new.resize(order.len(), *filler);
+    }
+    // From the end, so that no new series is overwritten before it has moved.
+    for (position, number) in order.iter().enumerate().rev() {
+        let series = previous.get(*number as usize).copied().unwrap_or_else(|| {
+            unplaced -= 1;
+            new[unplaced]
+        });
+        new[position] = Series { is_tracked: presence[*number as usize] == Presence::Tracked, ..series };
+    }
+    new.into_boxed_slice()
+}
+
+/// Removes the rows whose series and timestamp an earlier one has. `reports` count as the last rows.
+pub(super) fn remove_repeated(rows: &mut Vec<Row>, reports: &mut Vec<Row>) {
+    let hash = |row: &&Row| xxh3_64_with_seed(&row.timestamp_ms.to_le_bytes(), row.series.fp128[0]);
+    let mut seen: HashTable<&Row> = HashTable::with_capacity(rows.len() + reports.len());
+    let mut are_first = Vec::with_capacity(rows.len() + reports.len());
+    for row in rows.iter().chain(reports.iter()) {
+        let entry = seen.entry(hash(&row), |other| other.series.fp128 == row.series.fp128 && other.timestamp_ms == row.timestamp_ms, hash);
+        are_first.push(matches!(entry, Entry::Vacant(_)));
+        entry.or_insert(row);
+    }
+    drop(seen);
+    let mut are_first = are_first.into_iter();
+    for list in [rows, reports] {
+        list.retain(|_| are_first.next() == Some(true));
     }
 }
 
-/// One marker for each stored series that is tracked in `before` and not in `after`.
-pub(super) fn stale_markers(before: &[Series], after: &[Series], slot_ms: Timestamp) -> Vec<Row> {
+/// Returns one marker for each stored series that is tracked in `before` and not in `after`.
+pub(super) fn stale_markers<'s>(before: &'s [Series], after: &'s [Series], slot_ms: Timestamp) -> impl Iterator<Item = Row> {
     let is_live = |series: &&Series| series.is_tracked && series.fate == Fate::Stored;
-    let mut seen = Seen::default();
+    let after = if before.is_empty() { &[] } else { after };
+    let capacity = before.iter().filter(is_live).count().max(after.iter().filter(is_live).count());
+    let mut seen: HashTable<&'s Stored> = HashTable::with_capacity(capacity);
+    let mut is_first = move |stored: &'s Stored| {
+        let entry = seen.entry(stored.fp128[0], |other| other.fp128 == stored.fp128, |other| other.fp128[0]);
+        let is_vacant = matches!(entry, Entry::Vacant(_));
+        entry.or_insert(stored);
+        is_vacant
+    };
     for series in after.iter().filter(is_live) {
-        seen.insert(&series.stored, 0);
+        is_first(&series.stored);
     }
-    let ended = before.iter().filter(is_live).filter(|series| seen.insert(&series.stored, 0));
-    ended.map(|series| Row::new(series, false, slot_ms, Value::Float(stale_nan()))).collect()
+    let ended = before.iter().filter(move |series| is_live(series) && is_first(&series.stored));
+    ended.map(move |series| Row::new(series, false, slot_ms, Value::Float(stale_nan())))
 }

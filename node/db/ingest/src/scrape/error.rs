@@ -32,6 +32,15 @@ pub enum BodyError {
         /// The limit.
         limit: usize,
     },
+    /// The series do not fit into the node's memory for scrapes.
+    #[error(
+        "the target has more series than fit into the node's memory for scrapes ({pool_bytes} bytes for all targets); \
+         reduce its series, or raise --storage.memory"
+    )]
+    OutOfMemory {
+        /// The size of the pool.
+        pool_bytes: usize,
+    },
     /// A series or a metric family is not valid.
     #[error("{cause}: {subject}")]
     Invalid {
@@ -72,7 +81,7 @@ impl BodyError {
     #[must_use]
     pub fn without_body(&self) -> String {
         match self {
-            Self::SampleLimit | Self::BucketLimit | Self::TooLarge { .. } => self.to_string(),
+            Self::SampleLimit | Self::BucketLimit | Self::TooLarge { .. } | Self::OutOfMemory { .. } => self.to_string(),
             Self::LabelLimit { setting, limit, .. } => format!("{setting} of {limit} exceeded"),
             Self::Invalid { cause, .. } => (*cause).to_owned(),
             Self::Text(TextError::Syntax { column, expected, .. }) => format!("expected {expected} at column {column}"),
@@ -84,6 +93,13 @@ impl BodyError {
             Self::Protobuf { offset, .. } => format!("malformed protobuf at byte {offset}"),
             Self::Line { number, error } => format!("line {number}: {}", error.without_body()),
             Self::Internal { .. } => "the body was not processed".to_owned(),
+        }
+    }
+
+    pub(super) fn is_out_of_memory(&self) -> bool {
+        match self {
+            Self::Line { error, .. } => error.is_out_of_memory(),
+            error => matches!(error, Self::OutOfMemory { .. }),
         }
     }
 

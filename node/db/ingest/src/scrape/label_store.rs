@@ -5,6 +5,11 @@ use std::sync::Arc;
 /// Bytes of labels after which another block begins.
 const BLOCK_BYTES: usize = 64 << 10;
 
+/// The blocks that a reader keeps decompressed. Series are usually read in the order in which they were added.
+const READER_BLOCKS: usize = 64;
+/// About the memory of a reader at most.
+pub(super) const READER_BYTES: usize = READER_BLOCKS * BLOCK_BYTES;
+
 /// A range of the bytes of a [`LabelStore`], which holds the labels of one series in the encoding of rows.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LabelRange {
@@ -46,6 +51,8 @@ impl LabelStore {
 pub(super) struct LabelWriter {
     store: LabelStore,
     added: Vec<Block>,
+    /// Of `added`.
+    compressed_bytes: usize,
     open: Vec<u8>,
 }
 
@@ -64,8 +71,15 @@ impl LabelWriter {
         range
     }
 
+    /// The memory of what it has appended.
+    pub(super) fn added_bytes(&self) -> usize {
+        self.compressed_bytes + self.open.len()
+    }
+
     fn close_block(&mut self) {
-        self.added.push(Block { start: self.store.bytes as u32, compressed: lz4_flex::compress_prepend_size(&self.open).into() });
+        let compressed: Arc<[u8]> = lz4_flex::compress_prepend_size(&self.open).into();
+        self.compressed_bytes += compressed.len();
+        self.added.push(Block { start: self.store.bytes as u32, compressed });
         self.store.bytes += self.open.len();
         self.open.clear();
     }
@@ -81,11 +95,18 @@ impl LabelWriter {
     }
 }
 
-/// Reads from a store, and decompresses each block at most once.
+/// Reads from a store.
 #[derive(Debug)]
 pub(crate) struct LabelReader<'s> {
     blocks: &'s [Block],
-    loaded: Vec<Vec<u8>>,
+    /// By the index of the block, modulo [`READER_BLOCKS`].
+    loaded: Vec<LoadedBlock>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct LoadedBlock {
+    index: Option<usize>,
+    bytes: Vec<u8>,
 }
 
 impl<'s> LabelReader<'s> {
@@ -98,12 +119,14 @@ impl<'s> LabelReader<'s> {
         if range.bytes == 0 {
             return &[];
         }
-        self.loaded.resize(self.blocks.len(), Vec::new());
+        self.loaded.resize(self.blocks.len().min(READER_BLOCKS), LoadedBlock::default());
         let index = self.blocks.partition_point(|block| block.start <= range.start) - 1;
-        let (block, loaded) = (&self.blocks[index], &mut self.loaded[index]);
-        if loaded.is_empty() {
-            *loaded = lz4_flex::decompress_size_prepended(&block.compressed).expect("this process compressed the block");
+        let block = &self.blocks[index];
+        let loaded = &mut self.loaded[index % READER_BLOCKS];
+        if loaded.index != Some(index) {
+            loaded.bytes = lz4_flex::decompress_size_prepended(&block.compressed).expect("this process compressed the block");
+            loaded.index = Some(index);
         }
-        &loaded[(range.start - block.start) as usize..][..range.bytes as usize]
+        &loaded.bytes[(range.start - block.start) as usize..][..range.bytes as usize]
     }
 }

@@ -1,8 +1,9 @@
 //! Collects the samples of one slot, and compares their series with those of the previous scrape.
 
 use super::batch::{Batch, Row};
-use super::catalog::{Catalog, Fate, Seen, Series, Stored, stale_markers};
+use super::catalog::{Catalog, Fate, Presence, Series, Stored, merge, remove_repeated, stale_markers};
 use super::label_store::LabelWriter;
+use super::memory::TargetMemory;
 use super::metadata::Described;
 use super::resolve::Resolver;
 use super::sink::{Description, Exposed, MetadataLine, Point, Sink};
@@ -22,6 +23,10 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 const INLINE_RESOLVED_BYTES: usize = 64 << 10;
 /// What a new series counts beside its labels.
 const SERIES_BYTES: usize = 64;
+/// The memory of a new series: its entry in the catalog, and its place in the tables that find, order and compare series.
+const NEW_SERIES_BYTES: usize = size_of::<Series>() + 24;
+/// The charge is raised after this many plain floats.
+const CHARGE_SAMPLES: usize = 256;
 const EXPANDED: &str = "bytes of labels, histograms and exemplars";
 
 /// The thread that a scan runs on.
@@ -40,18 +45,11 @@ pub(super) struct Counts {
     pub(super) series_added: usize,
 }
 
-/// How a series occurs in this scrape.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Presence {
-    Absent,
-    Untracked,
-    Tracked,
-}
-
 /// One slot of one target. The series of the previous scrape keep their positions as numbers, and new ones follow them.
 pub(super) struct Scan<'a> {
     resolver: Resolver<'a>,
     previous: &'a Arc<Catalog>,
+    memory: &'a TargetMemory,
     slot_ms: Timestamp,
     place: Place,
     new: Vec<Series>,
@@ -77,11 +75,18 @@ pub(super) struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
-    pub(super) fn new(resolver: Resolver<'a>, previous: &'a Arc<Catalog>, slot_ms: Timestamp, place: Place) -> Self {
+    pub(super) fn new(
+        resolver: Resolver<'a>,
+        previous: &'a Arc<Catalog>,
+        memory: &'a TargetMemory,
+        slot_ms: Timestamp,
+        place: Place,
+    ) -> Self {
         let (known, hash_key) = (previous.series.len(), resolver.workspace.hash_key);
         Self {
             resolver,
             previous,
+            memory,
             slot_ms,
             place,
             new: Vec::new(),
@@ -160,7 +165,8 @@ impl<'a> Scan<'a> {
 
     /// Returns the samples with the stale markers, the series for the next scrape, and the metadata.
     pub(super) fn finish(self) -> (Batch, Arc<Catalog>, Described) {
-        let Self { previous, new, labels, presence, order, mut batch, described, slot_ms, has_repeated_series, .. } = self;
+        let Self { previous, new, labels, presence, order, mut batch, described, slot_ms, has_repeated_series, by_key, .. } = self;
+        drop(by_key);
         batch.labels = labels.finish();
         let is_tracked = |number: u32| presence[number as usize] == Presence::Tracked;
         let is_unchanged = new.is_empty()
@@ -173,24 +179,27 @@ impl<'a> Scan<'a> {
         let catalog = if is_unchanged {
             Arc::clone(previous)
         } else {
-            let updated = |number: &u32| Series { is_tracked: is_tracked(*number), ..*series_at(previous, &new, *number as usize) };
-            let series: Box<[Series]> = order.iter().map(updated).collect();
-            let markers = stale_markers(&previous.series, &series, slot_ms);
-            batch.row_label_bytes += markers.iter().map(|row| row.series.labels.bytes as usize).sum::<usize>();
-            batch.rows.extend(markers);
+            let series = merge(&previous.series, new, &order, &presence);
+            for marker in stale_markers(&previous.series, &series, slot_ms) {
+                batch.row_label_bytes += marker.series.labels.bytes as usize;
+                batch.rows.push(marker);
+            }
             Arc::new(Catalog::new(series, batch.labels.clone(), batch.hash_key))
         };
         if catalog.has_collisions || has_repeated_series {
             // The first sample stands, as in Prometheus, which appends the report series last.
-            let mut seen = Seen::default();
-            for rows in [&mut batch.rows, &mut batch.reports] {
-                rows.retain(|row| seen.insert(&row.series, row.timestamp_ms));
-            }
+            remove_repeated(&mut batch.rows, &mut batch.reports);
         }
-        if batch.rows.capacity() > 2 * batch.rows.len() + 16 {
+        if batch.rows.capacity() > batch.rows.len() + batch.rows.len() / 8 + 16 {
             batch.rows.shrink_to_fit();
         }
         (batch, catalog, described)
+    }
+
+    /// Charges the target for what the scan holds, and for what [`Self::finish`] will need for the new series.
+    fn charge(&self) -> Result<(), BodyError> {
+        let new_bytes = self.new.len() * NEW_SERIES_BYTES + self.labels.added_bytes();
+        self.memory.grow_to(self.previous.bytes + new_bytes + self.batch.sample_bytes(), self.batch.row_label_bytes)
     }
 
     /// Decides whether another new series is too much for this thread. One relabel rule can take long.
@@ -308,6 +317,7 @@ impl Sink for Scan<'_> {
         if self.leaves_reactor() {
             return Err(BodyError::Internal { cause: "it needs a worker thread".to_owned() });
         }
+        self.charge()?;
         let (fate, stored) = self.resolver.scraped(labels, &mut self.labels)?;
         Ok(self.insert(key, text_bytes, fate, stored, false))
     }
@@ -333,6 +343,9 @@ impl Sink for Scan<'_> {
             self.presence[number] = Presence::Tracked;
         }
         self.counts.series_added += usize::from(is_first && number >= self.previous.series.len());
+        if self.counts.kept.is_multiple_of(CHARGE_SAMPLES) || !point.exemplars.is_empty() || matches!(point.value, Exposed::Histogram(_)) {
+            self.charge()?;
+        }
         let value = match point.value {
             Exposed::Float(value) => {
                 self.floats += 1;

@@ -4,6 +4,7 @@ mod bounds;
 mod codec;
 mod conformance;
 mod histograms;
+mod memory;
 mod properties;
 
 use super::*;

@@ -24,6 +24,10 @@ impl<'b> Splitting<'_, 'b> {
             let (timestamp_ms, value) = (exemplar.timestamp_ms, exemplar.value);
             let part = samples.current.map(|(_, part)| part);
             if let Some(part) = part.or_else(|| parts.place(&mut alone, Sample { timestamp_ms, value }, rules.admit).ok()) {
+                if parts.rows(part).bytes() > rules.bytes_max {
+                    // The caller fails the request.
+                    return;
+                }
                 parts.rows(part).exemplar(&Exemplar { timestamp_ms, value, labels: region });
                 request.exemplars_dropped -= 1;
             }

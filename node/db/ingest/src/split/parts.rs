@@ -106,6 +106,12 @@ impl<'a> OpenParts<'a> {
         &mut self.open[part].rows
     }
 
+    /// Returns the memory of all rows, including what [`Self::finish`] takes to compare their series.
+    pub(super) fn bytes(&self) -> usize {
+        let per_row = if self.has_overflowed { 2 * size_of::<u64>() } else { 0 };
+        self.open.iter().map(|part| part.rows.bytes() + part.rows.rows() as usize * per_row).sum()
+    }
+
     /// The part that a sample goes to, with its series begun there.
     #[inline]
     pub(super) fn place(&mut self, adding: &mut Adding<'_>, sample: Sample, limits: &AdmitLimits) -> Result<usize, Refusal> {
@@ -171,12 +177,15 @@ impl<'a> OpenParts<'a> {
     }
 
     pub(super) fn finish(self, twins: &Twins) -> Vec<ShardWrite> {
-        let mut seen = HashSet::new();
+        let rows = if self.has_overflowed { self.open.iter().map(|part| part.rows.rows() as usize).sum() } else { 0 };
+        let mut seen = HashSet::with_capacity(rows);
         let finish = |OpenPart { shard, generation, twin, rows, .. }: OpenPart| {
             let (row_count, sample_count, rows) = (rows.rows(), rows.samples(), rows.finish());
             let mut follows = false;
             if self.has_overflowed {
-                let series: Vec<_> = Rows::new(&rows).map_while(Result::ok).map(|row| (twin, shard, row.fp128 as u64)).collect();
+                // A collision only makes a part wait for the earlier ones.
+                let salt = shard.0 << 32 ^ u64::from(twin);
+                let series: Vec<u64> = Rows::new(&rows).map_while(Result::ok).map(|row| row.fp128 as u64 ^ salt).collect();
                 follows = series.iter().any(|one| seen.contains(one));
                 seen.extend(series);
             }

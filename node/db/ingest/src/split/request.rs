@@ -28,13 +28,24 @@ pub struct SplitRules<'a> {
     pub relabel: &'a Relabel,
     /// Whether of senders with the same series one is followed at a time; else the label that tells them apart is one like others.
     pub follows_twins: bool,
+    /// The memory that splitting a remote write body may take beside the body.
+    pub bytes_max: usize,
 }
 
 impl<'a> SplitRules<'a> {
     /// Takes every series as it is, from whoever sends it.
     #[must_use]
     pub fn new(admit: &'a AdmitLimits, generations: &'a GenerationList, hash_key: u64) -> Self {
-        Self { admit, generations, hash_key, known: None, required: &[], relabel: Relabel::NONE, follows_twins: false }
+        Self {
+            admit,
+            generations,
+            hash_key,
+            known: None,
+            required: &[],
+            relabel: Relabel::NONE,
+            follows_twins: false,
+            bytes_max: usize::MAX,
+        }
     }
 
     /// The series cache, unless the sender has a label policy: an entry says that the workspace admits a series, not who may write it.
@@ -100,6 +111,11 @@ pub struct SplitRequest {
 }
 
 impl SplitRequest {
+    /// Returns about the memory that it holds.
+    pub(crate) fn bytes(&self) -> usize {
+        self.parts.iter().map(|part| part.rows.len()).sum::<usize>() + self.learned.len() * size_of::<Learned>()
+    }
+
     /// Learns nothing of the series at these places: their shards did not begin them, and would ask for their labels each time.
     pub fn unlearn(&mut self, ordinals: &BTreeSet<u32>) {
         self.learned.retain(|learned| !ordinals.contains(&learned.ordinal));

@@ -5,7 +5,7 @@ use super::sink::{METADATA_BYTES_MAX, Observation};
 use super::{Contents, SplitRequest, SplitRules, Splitting};
 use crate::admit::admit_labels;
 use crate::decode::{LabelBytes, Version};
-use crate::scrape::{Batch, Fate, LabelReader, Row};
+use crate::scrape::{Batch, BatchSlice, Fate, LabelReader, Row};
 use crate::write::{RejectedCause, WriteError};
 use std::sync::Arc;
 use tsdb::record::Record;
@@ -19,30 +19,42 @@ impl Batch {
     /// # Errors
     /// [`WriteError::Rejected`] if the batch was made for another workspace.
     pub fn split(&self, rules: &SplitRules<'_>, has_all_labels: bool) -> Result<SplitRequest, WriteError> {
+        self.split_slice(&self.whole(), rules, has_all_labels)
+    }
+
+    pub(crate) fn split_slice(&self, slice: &BatchSlice, rules: &SplitRules<'_>, has_all_labels: bool) -> Result<SplitRequest, WriteError> {
         if self.hash_key != rules.hash_key && self.samples() > 0 {
             return Err(WriteError::Rejected { cause: RejectedCause::WorkspaceReplaced });
         }
         // Parts begin with room for half of this. An eighth more covers the differences between shards.
-        let bytes = self.split_bytes(has_all_labels) / 4 * 9;
+        let bytes = slice.part_bytes(has_all_labels) / 4 * 9;
         let mut splitting = Splitting::new(rules, bytes, None, Version::V2, Arc::default());
         splitting.parts.keeps_histograms_whole = true;
+        let is_first = slice.rows.start == 0;
+        if is_first {
+            self.add_metadata_and_counts(&mut splitting);
+        }
+        let reports = if is_first { self.reports.as_slice() } else { &[] };
+        let mut labels = LabelReader::new(&self.labels);
+        for (row, ordinal) in reports.iter().chain(&self.rows[slice.rows.clone()]).zip(0..) {
+            self.add(&mut splitting, &mut labels, ordinal, row, has_all_labels);
+        }
+        Ok(splitting.finish(rules.hash_key))
+    }
+
+    fn add_metadata_and_counts(&self, splitting: &mut Splitting<'_, '_>) {
         let mut metadata_bytes = 0;
         for family in self.metadata.stored() {
             metadata_bytes += family.family.len() + family.help.len() + family.unit.len() + 8;
             if metadata_bytes <= METADATA_BYTES_MAX {
-                splitting.parts.metadata(&family, xxh3_64_with_seed(family.family.as_bytes(), rules.hash_key));
+                splitting.parts.metadata(&family, xxh3_64_with_seed(family.family.as_bytes(), splitting.rules.hash_key));
                 splitting.request.metadata += 1;
             }
-        }
-        let mut labels = LabelReader::new(&self.labels);
-        for (row, ordinal) in self.reports.iter().chain(&self.rows).zip(0..) {
-            self.add(&mut splitting, &mut labels, ordinal, row, has_all_labels);
         }
         if self.discarded != Contents::default() {
             splitting.request.drop_series(self.discarded);
         }
         splitting.request.exemplars_dropped += self.exemplars_dropped;
-        Ok(splitting.finish(rules.hash_key))
     }
 
     #[inline]

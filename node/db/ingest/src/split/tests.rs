@@ -1,3 +1,4 @@
+mod budget;
 mod senders;
 mod version_2;
 

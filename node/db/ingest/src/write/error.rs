@@ -4,6 +4,7 @@ use super::RETRY_AFTER;
 use crate::decode::DecodeError;
 use crate::import::ImportError;
 use crate::otlp::OtlpError;
+use crate::room::Shortage;
 use crate::route::RouteError;
 use crate::verdict::Rejections;
 use base::compute::ComputeError;
@@ -60,6 +61,18 @@ pub enum WriteError {
         /// When to come back.
         retry_after: Duration,
     },
+}
+
+impl WriteError {
+    /// Returns the memory that the write has lacked, if that is why it must be repeated.
+    #[must_use]
+    pub fn shortage(&self) -> Option<Shortage> {
+        match self {
+            Self::NoRoom { .. } => Some(Shortage::WritePool),
+            Self::Unavailable { cause: UnavailableCause::Route(RouteError::QueueFull(_)), .. } => Some(Shortage::Leader),
+            _ => None,
+        }
+    }
 }
 
 impl From<UnavailableCause> for WriteError {

@@ -1,9 +1,18 @@
-//! Sends the parts of a large request in turns, so that the samples of a series reach their shard in the order of the request.
+//! Sends the parts of a large request in turns. So the samples of a series reach their shard in the order of the request, and a leader
+//! gets only a bounded part of a request at once.
 
 use crate::route::{PartOutcome, RouteError};
 use crate::split::ShardWrite;
 use model::ShardId;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The rows of one turn, unless it has only one part.
+const TURN_BYTES_MAX: usize = 8 << 20;
+
+/// Whether all parts can be sent together.
+pub(super) fn is_one_turn(parts: &[ShardWrite]) -> bool {
+    !parts.iter().any(|part| part.follows) && parts.iter().map(|part| part.rows.len()).sum::<usize>() <= TURN_BYTES_MAX
+}
 
 /// The progress of one request. A part that [follows](ShardWrite::follows) waits until all earlier parts of its shard have a final result.
 #[derive(Debug)]
@@ -22,9 +31,14 @@ impl<'a> Turns<'a> {
     /// Returns the parts to send together, or `None` if no more can be sent.
     pub(super) fn next_parts(&mut self) -> Option<Vec<ShardWrite>> {
         let mut waiting = BTreeSet::new();
+        let mut bytes = 0;
         self.sent.clear();
         for (index, (part, outcome)) in self.parts.iter().zip(&self.outcomes).enumerate() {
             if outcome.is_none() && !(part.follows && waiting.contains(&part.shard)) {
+                bytes += part.rows.len();
+                if bytes > TURN_BYTES_MAX && !self.sent.is_empty() {
+                    break;
+                }
                 self.sent.push(index);
             }
             if !matches!(outcome, Some(PartOutcome::Final(_))) {
@@ -73,5 +87,22 @@ mod tests {
         }
         assert_eq!(sent, [vec![0, 1, 4], vec![2], vec![5]]);
         assert_eq!(turns.finish(), [&done, &failed, &done, &failed, &done, &done].map(Clone::clone));
+    }
+
+    #[test]
+    fn c16_a_turn_has_a_bounded_size_unless_it_is_one_part() {
+        let part = |mebibytes: usize| {
+            let rows = vec![0; mebibytes << 20].into();
+            ShardWrite { shard: ShardId(1), generation: 1, follows: false, rows, row_count: 0, sample_count: 0, twin: None }
+        };
+        let parts = [3, 3, 2, 1, 9, 2].map(part);
+        assert!(is_one_turn(&parts[..3]) && !is_one_turn(&parts[..4]));
+        let mut turns = Turns::new(&parts);
+        let mut sent = Vec::new();
+        while let Some(next) = turns.next_parts() {
+            sent.push(next.iter().map(|part| part.rows.len() >> 20).collect::<Vec<_>>());
+            turns.record(vec![PartOutcome::Final(PartVerdict::default()); next.len()]);
+        }
+        assert_eq!(sent, [vec![3, 3, 2], vec![1], vec![9], vec![2]]);
     }
 }

@@ -6,7 +6,8 @@ mod export;
 
 pub use export::{Exported, write_otlp};
 
-use super::{RETRY_AFTER, Reservation, WriteError};
+use super::memory::GROWTH;
+use super::{Reservation, WriteError};
 use crate::IngestHandle;
 use crate::otlp::{EXPANDED_BYTES_MAX, Encoding, OtlpError, Translation, json};
 use bytes::Bytes;
@@ -14,7 +15,6 @@ use meta::otlp::OtlpSettings;
 use meta::state::Limits;
 use model::Timestamp;
 use model::limits::{FUTURE_MS_MAX, REMOTE_WRITE_DECODED_BYTES_MAX};
-use parking_lot::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Bodies of at most this many decoded bytes take about a millisecond, and are decoded on the reactor's thread.
@@ -22,55 +22,41 @@ const INLINE_BYTES: usize = 128 << 10;
 /// The first limit of the series, as a multiple of the message's size. It suffices if they are in the series cache.
 const EXPANSION: usize = 5;
 const BUDGET_BYTES_MIN: usize = 64 << 10;
-/// The factor by which a limit rises.
-const GROWTH: usize = 4;
 
 /// An OTLP export request as plain protobuf, with the memory that is reserved for it.
 #[derive(Debug)]
 pub struct OtlpRequest {
     pub(super) message: Bytes,
-    room: Room,
+    pub(super) reservation: Reservation,
     /// Bytes that are reserved for its series.
     budget: AtomicUsize,
     now_ms: Timestamp,
     lookback_ms: i64,
 }
 
-/// A reservation that can grow, and the bytes that it stands for. It is empty while it waits.
-#[derive(Debug)]
-struct Room(Mutex<Option<(Reservation, usize)>>);
-
-impl Room {
-    async fn grow(&self, node: &IngestHandle, bytes: usize) -> Result<(), WriteError> {
-        let no_room = || WriteError::NoRoom { retry_after: RETRY_AFTER };
-        let (mut reservation, before) = self.0.lock().take().ok_or_else(no_room)?;
-        // A request that has all the room must not queue for it again: others would decode while it still holds its buffers.
-        if reservation.extend_to(node, before + bytes).is_err() {
-            reservation = Reservation(node.write_room().grow(reservation.0, bytes).await.ok_or_else(no_room)?);
-        }
-        *self.0.lock() = Some((reservation, before + bytes));
-        Ok(())
-    }
-
-    /// Converts `input` into at most `limit` bytes at first, and into at most the decoded size of a request.
-    async fn convert(
-        &self,
-        node: &IngestHandle,
-        input: Bytes,
-        limit: usize,
-        convert: impl Fn(&[u8], usize) -> Result<Vec<u8>, OtlpError> + Copy + Send + 'static,
-    ) -> Result<Bytes, WriteError> {
-        let (mut limit, mut reserved) = (limit.min(REMOTE_WRITE_DECODED_BYTES_MAX), 0);
-        loop {
-            self.grow(node, limit - reserved).await?;
-            let (input, is_small) = (input.clone(), input.len().max(limit) <= INLINE_BYTES);
-            let work = move || convert(&input, limit);
-            match if is_small { work() } else { node.writes().run(work).await? } {
-                Err(OtlpError::TooLarge { .. }) if limit < REMOTE_WRITE_DECODED_BYTES_MAX => {
-                    (reserved, limit) = (limit, (GROWTH * limit).clamp(BUDGET_BYTES_MIN, REMOTE_WRITE_DECODED_BYTES_MAX));
-                }
-                result => return Ok(result?.into()),
+/// Converts `input` into at most `limit` bytes at first, and into at most the decoded size of a request.
+async fn convert(
+    node: &IngestHandle,
+    reservation: &Reservation,
+    input: Bytes,
+    limit: usize,
+    convert: impl Fn(&[u8], usize) -> Result<Vec<u8>, OtlpError> + Copy + Send + 'static,
+) -> Result<Bytes, WriteError> {
+    let mut limit = limit.min(REMOTE_WRITE_DECODED_BYTES_MAX);
+    loop {
+        reservation.grow_to(input.len() + limit).await?;
+        let is_small = input.len().max(limit) <= INLINE_BYTES;
+        let input = input.clone();
+        let held = reservation.clone();
+        let work = move || {
+            let _held = held;
+            convert(&input, limit)
+        };
+        match if is_small { work() } else { node.writes().run(work).await? } {
+            Err(OtlpError::TooLarge { .. }) if limit < REMOTE_WRITE_DECODED_BYTES_MAX => {
+                limit = (GROWTH * limit).clamp(BUDGET_BYTES_MIN, REMOTE_WRITE_DECODED_BYTES_MAX);
             }
+            result => return Ok(result?.into()),
         }
     }
 }
@@ -81,21 +67,20 @@ impl OtlpRequest {
     /// # Errors
     /// [`WriteError::Otlp`] if the body is malformed or too large; the others may be retried.
     pub async fn decode(node: &IngestHandle, mut body: Bytes, encoding: Encoding, reservation: Reservation) -> Result<Self, WriteError> {
-        let room = Room(Mutex::new(Some((reservation, body.len()))));
         if let Some(compression) = encoding.compression {
             let expected = compression.expected_bytes(&body);
-            body = room.convert(node, body, expected, move |body: &[u8], limit| compression.decompress(body, limit)).await?;
+            body = convert(node, &reservation, body, expected, move |body: &[u8], limit| compression.decompress(body, limit)).await?;
         }
         if encoding.is_json {
             // Protobuf is smaller than JSON, except for long lists of short numbers.
             let expected = body.len();
-            body = room.convert(node, body, expected, json::to_protobuf).await?;
+            body = convert(node, &reservation, body, expected, json::to_protobuf).await?;
         }
         let budget = (EXPANSION * body.len()).clamp(BUDGET_BYTES_MIN, EXPANDED_BYTES_MAX);
-        room.grow(node, budget).await?;
+        reservation.grow_to(body.len() + budget).await?;
         let now_ms = node.cluster().time().estimate().unwrap_or_else(|_| node.cluster().clock().now_ms());
         let lookback_ms = i64::try_from(node.cluster().config().query.lookback_delta.as_millis()).unwrap_or(i64::MAX);
-        Ok(Self { message: body, room, budget: budget.into(), now_ms, lookback_ms })
+        Ok(Self { message: body, reservation, budget: budget.into(), now_ms, lookback_ms })
     }
 
     /// Whether translating takes so little time that it can run on the reactor's thread.
@@ -109,11 +94,11 @@ impl OtlpRequest {
     }
 
     /// Reserves more memory for the series. Returns false if they have the maximum already.
-    pub(super) async fn raise_budget(&self, node: &IngestHandle) -> Result<bool, WriteError> {
+    pub(super) async fn raise_budget(&self) -> Result<bool, WriteError> {
         let before = self.budget.load(Ordering::Relaxed);
         let after = (GROWTH * before).min(EXPANDED_BYTES_MAX);
         if after > before {
-            self.room.grow(node, after - before).await?;
+            self.reservation.grow_to(self.message.len() + after).await?;
             self.budget.store(after, Ordering::Relaxed);
         }
         Ok(after > before)

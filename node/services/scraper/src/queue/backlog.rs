@@ -1,4 +1,7 @@
 //! The order and the memory limit of waiting batches.
+//!
+//! The database charges each target for one batch. So the queue keeps the newest large batch of every target, and large batches displace
+//! no small ones.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
@@ -21,11 +24,31 @@ struct OfWorkspace<T> {
     bytes: usize,
     /// The largest batch since the queue was empty. It is not charged, so that a target that is larger than the pool can be scraped.
     largest: usize,
+    /// The part of `bytes` that is in large batches.
+    large_bytes: usize,
 }
 
 impl<T> OfWorkspace<T> {
     fn charge(&self) -> usize {
         self.bytes.saturating_sub(self.largest)
+    }
+
+    /// As [`Self::charge`], without the batches that have more than `small_bytes`.
+    fn small_charge(&self, small_bytes: usize) -> usize {
+        (self.bytes - self.large_bytes).saturating_sub(self.largest.min(small_bytes))
+    }
+
+    /// Returns the position of the batch to drop: the oldest large one whose target has a newer large one. Otherwise, if the small ones
+    /// exceed `share`, the oldest of them that has at least their average size.
+    fn victim(&self, share: usize, small_bytes: usize) -> Option<usize> {
+        let mut newer = HashSet::new();
+        let large = self.waiting.iter().enumerate().rev().filter(|(_, batch)| batch.bytes > small_bytes);
+        if let Some(position) = large.filter(|(_, batch)| !newer.insert(batch.target)).map(|(position, _)| position).min() {
+            return Some(position);
+        }
+        let sizes = || self.waiting.iter().map(|batch| batch.bytes).filter(|bytes| *bytes <= small_bytes);
+        let average = sizes().sum::<usize>().checked_div(sizes().count()).filter(|_| self.small_charge(small_bytes) > share)?;
+        self.waiting.iter().position(|batch| (average..=small_bytes).contains(&batch.bytes))
     }
 }
 
@@ -41,39 +64,55 @@ impl<T> Backlog<T> {
         Self { bytes_max, workspaces: BTreeMap::new() }
     }
 
+    /// The size above which a batch is large.
+    fn small_bytes(&self) -> usize {
+        self.bytes_max / 8
+    }
+
     /// Returns whether the workspace needs a writer. [`Self::evict`] must follow.
     pub(super) fn push(&mut self, workspace: &str, batch: Waiting<T>) -> bool {
         let is_new = !self.workspaces.contains_key(workspace);
-        let own =
-            self.workspaces.entry(workspace.to_owned()).or_insert_with(|| OfWorkspace { waiting: VecDeque::new(), bytes: 0, largest: 0 });
-        (own.bytes, own.largest) = (own.bytes + batch.bytes, own.largest.max(batch.bytes));
+        let is_large = batch.bytes > self.small_bytes();
+        let empty = || OfWorkspace { waiting: VecDeque::new(), bytes: 0, largest: 0, large_bytes: 0 };
+        let own = self.workspaces.entry(workspace.to_owned()).or_insert_with(empty);
+        own.bytes += batch.bytes;
+        own.largest = own.largest.max(batch.bytes);
+        own.large_bytes += if is_large { batch.bytes } else { 0 };
         own.waiting.push_back(batch);
         is_new
     }
 
-    /// If the pool is overfull, removes the oldest batch of the workspace that holds the most. One within an equal share loses nothing.
+    /// If the pool is overfull, removes an old batch of the workspace that holds the most. One within an equal share loses nothing.
     pub(super) fn evict(&mut self) -> Option<(String, T)> {
         if self.workspaces.values().map(OfWorkspace::charge).sum::<usize>() <= self.bytes_max {
             return None;
         }
         let share = self.bytes_max / self.workspaces.len();
-        let over = self.workspaces.iter_mut().filter(|(_, own)| own.charge() > share && !own.waiting.is_empty());
-        let (workspace, own) = over.max_by_key(|(_, own)| own.charge())?;
-        let oldest = own.waiting.pop_front()?;
-        own.bytes -= oldest.bytes;
-        Some((workspace.clone(), oldest.value))
+        let small_bytes = self.small_bytes();
+        let over = self.workspaces.iter_mut().filter(|(_, own)| own.charge() > share);
+        let victims = over.filter_map(|(workspace, own)| Some((workspace, own.victim(share, small_bytes)?, own)));
+        let (workspace, position, own) = victims.max_by_key(|(.., own)| own.charge())?;
+        let dropped = own.waiting.remove(position)?;
+        own.bytes -= dropped.bytes;
+        own.large_bytes -= if dropped.bytes > small_bytes { dropped.bytes } else { 0 };
+        Some((workspace.clone(), dropped.value))
     }
 
-    /// Takes the oldest batch of each target, up to half of the workspace's share. Also returns whether batches are left.
+    /// Takes the oldest batch of each target: one large one, and small ones up to half of the workspace's share. Also returns whether
+    /// batches are left.
     pub(super) fn take(&mut self, workspace: &str) -> (Vec<Waiting<T>>, bool) {
         let mut room = self.bytes_max / self.workspaces.len().max(1) / 2;
+        let small_bytes = self.small_bytes();
         let Some(own) = self.workspaces.get_mut(workspace) else { return (Vec::new(), false) };
         let (mut round, mut targets, mut later) = (Vec::new(), HashSet::new(), Vec::new());
+        let mut has_large = false;
         while round.len() < ROUND_BATCHES_MAX && (room > 0 || round.is_empty()) {
             let Some(batch) = own.waiting.pop_front() else { break };
-            if targets.insert(batch.target) {
-                // The first batch is free, so that a huge one that is refused again and again holds back no other target.
-                room = room.saturating_sub(if round.is_empty() { 0 } else { batch.bytes });
+            let is_large = batch.bytes > small_bytes;
+            if targets.insert(batch.target) && !(is_large && has_large) {
+                // The first batch and the large one are free, so that one that is refused again and again holds back no other target.
+                room = room.saturating_sub(if round.is_empty() || is_large { 0 } else { batch.bytes });
+                has_large |= is_large;
                 round.push(batch);
             } else {
                 later.push(batch);
@@ -93,11 +132,23 @@ impl<T> Backlog<T> {
         self.workspaces.get(workspace).is_some_and(|own| own.charge() > self.bytes_max / self.workspaces.len() / 2)
     }
 
+    /// Whether the small batches of a workspace hold half of its share.
+    pub(super) fn is_crowded(&self, workspace: &str) -> bool {
+        self.workspaces.get(workspace).is_some_and(|own| own.small_charge(self.small_bytes()) > self.bytes_max / self.workspaces.len() / 2)
+    }
+
     /// Ends a round that had `bytes`, and puts back the batches to repeat. Returns whether the writer must go on.
     pub(super) fn finish(&mut self, workspace: &str, bytes: usize, again: Vec<Waiting<T>>) -> bool {
+        let small_bytes = self.small_bytes();
         let Some(own) = self.workspaces.get_mut(workspace) else { return false };
         own.bytes -= bytes - again.iter().map(|batch| batch.bytes).sum::<usize>();
-        again.into_iter().rev().for_each(|batch| own.waiting.push_front(batch));
+        for batch in again.into_iter().rev() {
+            // A large batch goes behind those of other targets, so that they get their turn.
+            let next_of_target = || own.waiting.iter().position(|other| other.target == batch.target).unwrap_or(own.waiting.len());
+            let position = if batch.bytes > small_bytes { next_of_target() } else { 0 };
+            own.waiting.insert(position, batch);
+        }
+        own.large_bytes = own.waiting.iter().map(|batch| batch.bytes).filter(|bytes| *bytes > small_bytes).sum();
         let has_work = !own.waiting.is_empty();
         if !has_work {
             self.workspaces.remove(workspace);
@@ -169,5 +220,30 @@ mod tests {
         assert!(push(&mut backlog, "w", 1, 500, 1).is_empty() && push(&mut backlog, "w", 2, 10, 2).is_empty());
         assert_eq!(push(&mut backlog, "w", 1, 500, 3), [("w".to_owned(), 1)]);
         assert_eq!(values(&backlog.take("w").0), [2, 3]);
+    }
+
+    #[test]
+    fn c16_large_batches_neither_displace_nor_hold_back_those_of_other_targets() {
+        let mut backlog = Backlog::new(100);
+        for target in 1..=12 {
+            assert_eq!(push(&mut backlog, "w", target, 500, target as u32), []);
+        }
+        assert_eq!(push(&mut backlog, "w", 0, 5, 100), []);
+        assert!(!backlog.is_crowded("w"));
+        let (mut round, _) = backlog.take("w");
+        assert_eq!(values(&round), [1, 100]);
+        assert_eq!(push(&mut backlog, "w", 0, 5, 101), []);
+        assert_eq!(push(&mut backlog, "w", 12, 500, 13), [("w".to_owned(), 12)]);
+        round.truncate(1);
+        backlog.finish("w", 505, round);
+        assert_eq!(values(&backlog.take("w").0), [2, 101], "a large batch that has failed waits for the others");
+    }
+
+    #[test]
+    fn c16_among_small_batches_the_larger_ones_are_dropped_first() {
+        let mut backlog = Backlog::new(100);
+        push(&mut backlog, "w", 0, 1, 0);
+        let evicted: Vec<_> = (1..=20).flat_map(|value| push(&mut backlog, "w", value.into(), 10, value)).collect();
+        assert_eq!(evicted, (1..=10).map(|value| ("w".to_owned(), value)).collect::<Vec<_>>());
     }
 }

@@ -80,7 +80,8 @@ impl QueueWriter {
     async fn write_round(&mut self) -> bool {
         let (round, has_more) = self.node.queue.backlog.lock().take(&self.workspace);
         let began = Instant::now();
-        let must_spool = || turn::is_cut_off(&self.node) || self.is_closing() || (began.elapsed() >= GATHER_MAX && self.is_half_full());
+        let is_crowded = || self.node.queue.backlog.lock().is_crowded(&self.workspace);
+        let must_spool = || turn::is_cut_off(&self.node) || self.is_closing() || (began.elapsed() >= GATHER_MAX && is_crowded());
         let failures = tokio::select! {
             biased;
             failures = join_all(round.iter().map(|waiting| write(&self.node, &self.workspace, &waiting.value))) => failures,

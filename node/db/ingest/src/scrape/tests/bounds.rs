@@ -26,8 +26,8 @@ fn the_labels_of_a_body_are_limited_after_expansion() {
     // Each row carries the labels, although the body of a protobuf histogram has them once.
     let workspace = WorkspaceRules { admit: AdmitLimits::new(0), relabel: Relabel::NONE, hash_key: HASH_KEY };
     target.text(&format!("{series} 1\n"));
-    let TargetSeries { rules, labels, catalog, .. } = &target.series;
-    let mut scan = Scan::new(Resolver::new(rules, labels, &workspace), catalog, 0, Place::Worker);
+    let TargetSeries { rules, labels, catalog, memory, .. } = &target.series;
+    let mut scan = Scan::new(Resolver::new(rules, labels, &workspace), catalog, memory, 0, Place::Worker);
     let point = |ms| sink::Point { value: sink::Exposed::Float(1.0), timestamp_ms: Some(ms), exemplars: &[] };
     let error = (0..10_000).find_map(|ms| sink::Sink::add(&mut scan, 0, point(ms)).err()).unwrap();
     assert_eq!(cause(&error), "more than 268435456 bytes of labels, histograms and exemplars");

@@ -13,6 +13,10 @@ use tokio::time::Instant;
 /// A part that waits longer turns newcomers away.
 const WAITING_MAX: Duration = Duration::from_secs(2);
 
+/// How far results of rules and scrapes may exceed the bounds of the queue, so that a backlog of writes does not keep them out.
+const URGENT_WAITING: Duration = Duration::from_secs(2);
+const URGENT_BYTES: usize = 4 << 20;
+
 /// The fixed cost of an entry hardly matters from this size on.
 const BATCH_BYTES_MAX: usize = 512 << 10;
 
@@ -92,23 +96,34 @@ impl WriteQueue {
 
     /// As [`WriteQueue::write`], for a part whose series may have been looked up, and which may wait for others.
     pub async fn write_with(&self, part: QueuedWrite, lookup: Option<Lookup>, wait: Option<BatchWait>) -> WriteReceipt {
+        self.enqueue(part, lookup, wait, false).await
+    }
+
+    /// As [`WriteQueue::write_with`], for the results of rules and for scrapes.
+    pub async fn write_urgent(&self, part: QueuedWrite, lookup: Option<Lookup>) -> WriteReceipt {
+        self.enqueue(part, lookup, None, true).await
+    }
+
+    async fn enqueue(&self, part: QueuedWrite, lookup: Option<Lookup>, wait: Option<BatchWait>, is_urgent: bool) -> WriteReceipt {
         let (sender, receipt) = oneshot::channel();
-        match self.push(Waiting { part, lookup, reply: PartReply::new(sender) }, wait) {
+        match self.push(Waiting { part, lookup, reply: PartReply::new(sender) }, wait, is_urgent) {
             Ok(is_batched) => WriteReceipt { is_batched, ..receipt.await.unwrap_or_else(|_| Outcome::Unknown.into()) },
             Err(outcome) => (*outcome).into(),
         }
     }
 
     /// Adds a part, and returns whether the shard batches parts like it.
-    fn push(&self, waiting: Waiting, wait: Option<BatchWait>) -> Result<bool, Box<Outcome>> {
+    fn push(&self, waiting: Waiting, wait: Option<BatchWait>, is_urgent: bool) -> Result<bool, Box<Outcome>> {
         let now = waiting.reply.queued;
         let mut queue = self.queue.lock();
         if queue.closed {
             return Err(Outcome::Unavailable("the replica is closing".to_owned()).into());
         }
-        let is_stuck = queue.parts.front().is_some_and(|first| now - first.reply.queued > WAITING_MAX + queue.sync_allowance);
+        let waiting_max = WAITING_MAX + queue.sync_allowance + if is_urgent { URGENT_WAITING } else { Duration::ZERO };
+        let bytes_max = SHARD_PENDING_BYTES_MAX + if is_urgent { URGENT_BYTES } else { 0 };
+        let is_stuck = queue.parts.front().is_some_and(|first| now - first.reply.queued > waiting_max);
         // A part larger than the bound may stand alone.
-        let is_full = queue.bytes > 0 && queue.bytes + waiting.part.rows.len() > SHARD_PENDING_BYTES_MAX;
+        let is_full = queue.bytes > 0 && queue.bytes + waiting.part.rows.len() > bytes_max;
         if is_stuck || is_full {
             return Err(Outcome::Overloaded.into());
         }
@@ -238,6 +253,18 @@ mod tests {
         queue.refuse_all(&Outcome::Overloaded);
         assert_eq!(still.await.unwrap().outcome, Outcome::Overloaded);
         assert!(matches!(queue.write(part(1)).await, Outcome::Unavailable(_)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn c16_rules_and_scrapes_enter_a_queue_that_a_backlog_has_filled_within_a_bound() {
+        let queue = WriteQueue::default();
+        let enters = |bytes| queue.write_urgent(part(bytes), None).now_or_never().is_none();
+        assert!(queue.write(part(SHARD_PENDING_BYTES_MAX)).now_or_never().is_none());
+        tokio::time::advance(WAITING_MAX + URGENT_WAITING).await;
+        assert_eq!(queue.write(part(0)).await, Outcome::Overloaded);
+        assert!(enters(URGENT_BYTES) && !enters(1) && enters(0));
+        tokio::time::advance(Duration::from_millis(1)).await;
+        assert!(!enters(0));
     }
 
     #[tokio::test(start_paused = true)]

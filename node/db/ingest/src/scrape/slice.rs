@@ -1,0 +1,114 @@
+//! Writes a batch. A large one is written in slices, so that the memory of the write does not depend on the size of the target.
+
+use super::batch::{Batch, ROW_BYTES, Row};
+use super::catalog::Fate;
+use crate::IngestHandle;
+use crate::room::Traffic;
+use crate::split::sink::PointExemplar;
+use crate::write::{Accepted, Reservation, Source, WriteError};
+use base::scope::Scope;
+use cluster::view::Workspace;
+use futures::future::BoxFuture;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tsdb::record::Value;
+
+/// The size at which a slice ends, as it is sent first.
+const SLICE_BYTES: usize = 4 << 20;
+/// The same with all labels, as it is sent if a shard does not know a series.
+const LABELLED_SLICE_BYTES: usize = 8 << 20;
+
+/// Consecutive rows of a batch. The first slice also has the report series and the metadata.
+#[derive(Clone, Debug)]
+pub struct BatchSlice {
+    pub(crate) rows: Range<usize>,
+    /// About the size of its parts, in which only new series have labels.
+    bytes: usize,
+    /// The same if all have.
+    labelled_bytes: usize,
+}
+
+impl BatchSlice {
+    pub(crate) fn part_bytes(&self, has_all_labels: bool) -> usize {
+        if has_all_labels { self.labelled_bytes } else { self.bytes }
+    }
+
+    fn is_full(&self) -> bool {
+        self.bytes >= SLICE_BYTES || self.labelled_bytes >= LABELLED_SLICE_BYTES
+    }
+}
+
+impl Batch {
+    pub(crate) fn whole(&self) -> BatchSlice {
+        let bytes = self.samples() as usize * ROW_BYTES + self.record_bytes() + self.metadata.bytes;
+        BatchSlice { rows: 0..self.rows.len(), bytes: bytes + self.needed_label_bytes, labelled_bytes: bytes + self.row_label_bytes }
+    }
+
+    /// Returns the slice that begins at row `start`.
+    pub(super) fn slice_from(&self, start: usize) -> BatchSlice {
+        let whole = self.whole();
+        if start == 0 && !whole.is_full() {
+            return whole;
+        }
+        let metadata_bytes = if start == 0 { self.metadata.bytes } else { 0 };
+        let mut slice = BatchSlice { rows: start..start, bytes: metadata_bytes, labelled_bytes: metadata_bytes };
+        let mut last_placement = None;
+        for row in &self.rows[start..] {
+            // The series of a classic histogram share their placement. They stay together, unless they fill a second slice.
+            let continues = last_placement == Some(row.series.placement) && slice.labelled_bytes < 2 * LABELLED_SLICE_BYTES;
+            if slice.is_full() && !continues && !slice.rows.is_empty() {
+                break;
+            }
+            let bytes = self.unlabelled_bytes(row);
+            let label_bytes = row.series.labels.bytes as usize;
+            slice.bytes += bytes + if row.is_new || row.fate == Fate::Refused { label_bytes } else { 0 };
+            slice.labelled_bytes += bytes + label_bytes;
+            slice.rows.end += 1;
+            last_placement = Some(row.series.placement);
+        }
+        slice
+    }
+
+    fn unlabelled_bytes(&self, row: &Row) -> usize {
+        let exemplars = &self.exemplars[row.exemplars.start as usize..row.exemplars.end as usize];
+        let exemplar_bytes: usize = exemplars.iter().map(|exemplar| size_of::<PointExemplar>() + exemplar.labels.len()).sum();
+        ROW_BYTES + exemplar_bytes + if let Value::Histogram(histogram) = &row.value { histogram.size() } else { 0 }
+    }
+
+    /// Returns about the memory that splitting `slice` takes: its parts, and the labels that are decompressed for them.
+    pub(crate) fn split_bytes(&self, slice: &BatchSlice, has_all_labels: bool) -> usize {
+        let read_bytes = if has_all_labels { self.labels.bytes() } else { self.needed_label_bytes };
+        slice.part_bytes(has_all_labels) + read_bytes.min(super::label_store::READER_BYTES)
+    }
+}
+
+/// Writes a batch. A sample for a slot that another node has written is not an error. After an error that may be retried, the next call
+/// continues with the slice that has failed.
+///
+/// # Errors
+/// See [`crate::write()`]. [`WriteError::Rejected`] names what the workspace's limits refused, also among stale markers and report
+/// series; the other samples are stored.
+pub fn write_batch<'a>(
+    node: &'a IngestHandle,
+    workspace: &'a Arc<Workspace>,
+    batch: &'a Arc<Batch>,
+) -> BoxFuture<'a, Result<Accepted, WriteError>> {
+    Box::pin(async move {
+        let mut result = Ok(Accepted::Stored);
+        let mut has_more = !batch.is_empty();
+        while has_more {
+            let slice = batch.slice_from(batch.written_rows.load(Ordering::Relaxed));
+            let end = slice.rows.end;
+            let reservation = Reservation::begin(node, workspace, Traffic::Scrapes).await;
+            let source = Source::Scrape { batch: Arc::clone(batch), slice, reservation };
+            match crate::write(node, workspace, &Scope::default(), source).await.result {
+                written @ (Ok(_) | Err(WriteError::Rejected { .. })) => result = result.and(written),
+                Err(error) => return Err(error),
+            }
+            has_more = end < batch.rows.len();
+            batch.written_rows.store(if has_more { end } else { 0 }, Ordering::Relaxed);
+        }
+        result
+    })
+}

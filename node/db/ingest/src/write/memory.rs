@@ -1,0 +1,74 @@
+//! The memory of one write in the pool `write_room`.
+
+use super::{RETRY_AFTER, WriteError};
+use crate::IngestHandle;
+use crate::decode::{DecodeError, Version, claimed_bytes};
+use crate::room::{Claim, Traffic};
+use cluster::view::Workspace;
+use model::limits::REMOTE_WRITE_DECODED_BYTES_MAX;
+use std::sync::Arc;
+
+/// The factor by which a limit rises after a step has reached it.
+pub(super) const GROWTH: usize = 4;
+const ROWS_BYTES_MIN: usize = 16 << 10;
+/// What one request may take on any node. It holds the largest OTLP request.
+const REQUEST_BYTES_MIN: usize = 256 << 20;
+
+/// The memory of a write, until all clones are dropped. Work on another thread holds a clone, because it can outlive its request.
+#[derive(Clone, Debug)]
+pub struct Reservation(Arc<Claim>);
+
+impl Reservation {
+    /// Starts without memory. A workspace over its ingestion rate waits for the others first.
+    pub async fn begin(node: &IngestHandle, workspace: &Workspace, traffic: Traffic) -> Self {
+        node.limits().precedence().give_way(&workspace.record.id).await;
+        Self(Arc::new(node.write_room().claim(&workspace.record.id, traffic)))
+    }
+
+    /// The claim, to which the body is charged as it arrives.
+    #[must_use]
+    pub fn claim(&self) -> &Claim {
+        &self.0
+    }
+
+    pub(crate) async fn grow_to(&self, bytes: usize) -> Result<(), WriteError> {
+        self.0.grow_to(bytes).await.map_err(|_| WriteError::NoRoom { retry_after: RETRY_AFTER })
+    }
+}
+
+/// The memory for splitting a remote write body. What its rows take is known only afterwards: symbols and relabel rules expand labels.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SplitBudget {
+    /// The body, compressed and decompressed.
+    input_bytes: usize,
+    pub(super) rows_bytes: usize,
+    request_bytes_max: usize,
+}
+
+impl SplitBudget {
+    /// Returns a budget that suffices for ordinary series, even if all are new. `storage_bytes` is `--storage.memory`.
+    pub(super) fn first(version: Version, body: &[u8], storage_bytes: u64) -> Self {
+        let request_bytes_max = usize::try_from(storage_bytes).unwrap_or(usize::MAX).saturating_mul(2).max(REQUEST_BYTES_MIN);
+        // A larger body is refused before it is decompressed.
+        let decoded_bytes = Some(claimed_bytes(body)).filter(|bytes| *bytes <= REMOTE_WRITE_DECODED_BYTES_MAX).unwrap_or(0);
+        let expansion = if version == Version::V1 { 3 } else { 8 };
+        let empty = Self { input_bytes: body.len() + decoded_bytes, rows_bytes: 0, request_bytes_max };
+        empty.with_rows((expansion * decoded_bytes).max(ROWS_BYTES_MIN))
+    }
+
+    pub(super) fn total_bytes(self) -> usize {
+        self.input_bytes + self.rows_bytes
+    }
+
+    /// Returns the next larger budget, or the error for the sender if this one is the largest.
+    pub(super) fn raised(self) -> Result<Self, DecodeError> {
+        if self.total_bytes() >= self.request_bytes_max {
+            return Err(DecodeError::OverBudget { limit: self.request_bytes_max });
+        }
+        Ok(self.with_rows(GROWTH * self.rows_bytes))
+    }
+
+    fn with_rows(self, bytes: usize) -> Self {
+        Self { rows_bytes: bytes.min(self.request_bytes_max.saturating_sub(self.input_bytes)), ..self }
+    }
+}

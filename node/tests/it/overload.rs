@@ -1,0 +1,5 @@
+//! Nodes of 512 MiB under more work than they can take: whoever causes it is refused first, and no node passes its memory limit.
+
+mod scrapes;
+mod watchdog;
+mod writes;
