@@ -3,6 +3,7 @@
 use crate::access::{Gate, Recorder};
 use crate::admin::health::Monitor;
 use crate::admin::profiles::Profiles;
+use crate::http::error::RemoteWriteError;
 use crate::http::listings::Listings;
 use crate::prometheus::status::Build;
 use crate::replacement::ReplacementState;
@@ -71,6 +72,14 @@ impl ApiHandle {
             listings: Listings::default(),
             replacement: ReplacementState::default(),
             start_time_ms,
+        }
+    }
+
+    /// Reports a write that was refused for lack of memory to the status, and to the rules that then wait for its sender.
+    pub(crate) fn note_failed_write(&self, workspace: &str, error: &RemoteWriteError) {
+        if error.is_overload() {
+            self.ingest().memory_refusals().note(workspace);
+            self.rules().note_refused_write(workspace);
         }
     }
 

@@ -1,5 +1,9 @@
 //! Nodes of 512 MiB under more work than they can take: whoever causes it is refused first, and no node passes its memory limit.
 
+mod canary;
+mod reads;
+mod routes;
 mod scrapes;
+mod together;
 mod watchdog;
 mod writes;

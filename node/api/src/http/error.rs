@@ -206,15 +206,12 @@ impl RemoteWriteError {
         }
     }
 
-    /// Notes the refusal for the cluster status, if the cause is a lack of memory.
-    pub(crate) fn note_shortage(&self, node: &ingest::IngestHandle, workspace: &str) {
-        let shortage = match self {
-            Self::Body(BodyError::NoRoom) => Some(ingest::room::Shortage::WritePool),
-            Self::Ingest(error) => error.shortage(),
-            Self::Header(_) | Self::Body(_) => None,
-        };
-        if let Some(shortage) = shortage {
-            node.memory_refusals().note(workspace, shortage);
+    /// Whether the cause is a lack of memory.
+    pub(crate) fn is_overload(&self) -> bool {
+        match self {
+            Self::Body(error) => *error == BodyError::NoRoom,
+            Self::Ingest(error) => error.is_overload(),
+            Self::Header(_) => false,
         }
     }
 

@@ -66,7 +66,7 @@ pub(super) async fn export(
         Err(error) => Err(error),
     };
     if let Err(ExportError::Write(error)) = &result {
-        error.note_shortage(node.ingest(), &workspace.record.id);
+        node.note_failed_write(&workspace.record.id, error);
     }
     let Exported { rejected, warnings } = match result {
         Ok(exported) => exported,

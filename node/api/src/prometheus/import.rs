@@ -17,7 +17,6 @@ use cluster::view::Workspace;
 use ingest::import::{
     BODY_BYTES_MAX, ImportError, Importer, LineOptions, STALL_MAX, STREAM_BUFFER_BYTES, STREAM_STALL_MAX, Source, Summary,
 };
-use ingest::room::Shortage;
 use meta::LEVEL_IMPORT_REPLICAS;
 use model::labels::quote;
 use model::limits::LABELS_PER_SERIES_MAX;
@@ -81,7 +80,7 @@ pub async fn handle(node: &ApiHandle, endpoint: ImportEndpoint, workspace: &Work
     };
     result.unwrap_or_else(|failure| {
         if matches!(failure, Failure::Import(ImportError::NoRoom)) {
-            node.ingest().memory_refusals().note(&workspace.record.id, Shortage::WritePool);
+            node.ingest().memory_refusals().note(&workspace.record.id);
         }
         let reader = if endpoint == ImportEndpoint::Chunks { Reader::Frames } else { Reader::Lines };
         match (hint(reader, &head.headers, start.bytes()), failure) {

@@ -60,7 +60,7 @@ pub async fn handle(
             explained(refused(error), Reader::RemoteWrite(Some(version)), &head.headers, &body).await
         }
         Err(error) => {
-            error.note_shortage(node.ingest(), &workspace.record.id);
+            node.note_failed_write(&workspace.record.id, &error);
             refused(error)
         }
     };

@@ -2,7 +2,7 @@
 
 use crate::known::KnownSeries;
 use crate::refusals::RecentRefusals;
-use crate::room::{FairPool, MemoryRefusals};
+use crate::room::FairPool;
 use crate::route::{SeriesIds, WriteBatcher};
 use crate::scrape::ScrapeMemory;
 use crate::split::Splitters;
@@ -11,6 +11,7 @@ use base::compute::Lane;
 use cluster::ClusterHandle;
 use db_client::query::OwnMetrics;
 use limits::LimitsHandle;
+use limits::overloads::OverloadRefusals;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use storage::StorageHandle;
@@ -24,7 +25,7 @@ pub struct IngestHandle {
     unverified_room: FairPool,
     proposal_room: FairPool,
     scrape_memory: Arc<ScrapeMemory>,
-    memory_refusals: MemoryRefusals,
+    memory_refusals: OverloadRefusals,
     writes: Lane,
     known: Arc<KnownSeries>,
     series_ids: SeriesIds,
@@ -47,7 +48,7 @@ impl IngestHandle {
             // The other half is for the reserve, the part that exceeds the pool, imports, and the entries of other groups.
             proposal_room: FairPool::new("proposals", shares.proposals / 2),
             scrape_memory: Arc::new(ScrapeMemory::new(limits.cluster().config().storage.memory_bytes)),
-            memory_refusals: MemoryRefusals::default(),
+            memory_refusals: OverloadRefusals::default(),
             writes: Lane::for_writes(),
             known: Arc::new(KnownSeries::new(usize::try_from(shares.known_series).unwrap_or(usize::MAX))),
             series_ids: SeriesIds::default(),
@@ -106,7 +107,7 @@ impl IngestHandle {
 
     /// The workspaces whose senders this node has refused with 503 for lack of memory.
     #[must_use]
-    pub fn memory_refusals(&self) -> &MemoryRefusals {
+    pub fn memory_refusals(&self) -> &OverloadRefusals {
         &self.memory_refusals
     }
 

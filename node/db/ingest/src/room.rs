@@ -8,11 +8,8 @@
 //! - A waiting claim cancels stalled uploads, and the uploads and waiting claims of accounts that hold more than its own.
 
 mod ledger;
-mod refusals;
 #[cfg(test)]
 mod tests;
-
-pub use refusals::{MemoryRefusal, MemoryRefusals, Shortage};
 
 use crate::metrics;
 use ledger::{Ledger, Standing};

@@ -15,6 +15,7 @@ mod handle;
 pub mod leases;
 pub mod ledger;
 pub mod memory;
+pub mod overloads;
 pub mod precedence;
 pub mod series;
 pub mod shares;

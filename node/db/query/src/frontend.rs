@@ -239,7 +239,13 @@ pub(crate) async fn wait(
         Err(QueryError::QueueTimeout) => "queue_timeout",
         _ => return place,
     };
-    workspaces.members().iter().for_each(|member| metrics::count_refused_query(member.id(), reason));
+    for member in workspaces.members() {
+        metrics::count_refused_query(member.id(), reason);
+        // A client can choose a short timeout, so only a full queue shows an overload.
+        if matches!(place, Err(QueryError::TooMany(_))) && member.workspace.record.quotas.max_query_concurrency.is_none() {
+            node.refused().note(member.id());
+        }
+    }
     place
 }
 

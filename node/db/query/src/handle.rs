@@ -10,6 +10,7 @@ use crate::usage::{Outbox, Tracker};
 use base::compute::Lane;
 use cluster::ClusterHandle;
 use limits::LimitsHandle;
+use limits::overloads::OverloadRefusals;
 use model::lru::ByteLru;
 use model::regex::RegexCache;
 use std::sync::Arc;
@@ -25,6 +26,7 @@ pub struct QueryHandle {
     large_slots: QuerySlots,
     cold_slots: QuerySlots,
     service_workers: Lane,
+    refused: OverloadRefusals,
     pace: Pace,
     active: ActiveQueries,
     query_log: QueryLog,
@@ -46,6 +48,7 @@ impl QueryHandle {
             large_slots: QuerySlots::part_of(config.max_concurrency, 4),
             cold_slots: QuerySlots::with_queue_of(limits.cluster().config().cold.query_concurrency, config.max_concurrency),
             service_workers: Lane::for_queries(),
+            refused: OverloadRefusals::default(),
             pace: Pace::default(),
             active: ActiveQueries::default(),
             query_log: QueryLog::default(),
@@ -56,6 +59,12 @@ impl QueryHandle {
             blocked_patterns: blocked::Cache::new(ByteLru::new(blocked::CACHE_BYTES)),
             limits,
         }
+    }
+
+    /// The workspaces without a limit of their own whose queries have found the queue full.
+    #[must_use]
+    pub fn refused(&self) -> &OverloadRefusals {
+        &self.refused
     }
 
     /// The worker pool of rules and the other services. Heavy queries cannot fill it.

@@ -119,6 +119,8 @@ kinds! {
     ForwardingBehind = "forwarding_behind", "flotillaforwardingbehind", "A remote write destination is behind.";
     ForwardingLosses = "forwarding_losses", "flotillaforwardinglosses", "A remote write destination has refused or missed samples.";
     SeriesRefused = "series_refused", "new-series-are-refused", "New series are refused for lack of memory.";
+    WritesRefused = "writes_refused", "writes-or-queries-are-refused", "Writes get 503 for lack of memory.";
+    QueriesRefused = "queries_refused", "writes-or-queries-are-refused", "Queries are refused, because too many are waiting.";
     SeriesLimited = "series_limited", "flotillasamplesdiscarded", "A limit refuses new series, so their samples and alerts are missing.";
     RateLimited = "rate_limited", "flotillasamplesdiscarded", "The limit of the ingestion rate refuses writes.";
     NodeUnreachable = "node_unreachable", "flotillanodedown", "A node is unreachable.";

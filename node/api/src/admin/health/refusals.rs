@@ -1,7 +1,6 @@
 //! The work that nodes refuse or delay for lack of a shared resource: who is refused, and why.
 //!
-//! Unlike a limit that an operator has set, this makes the cluster degraded. Another gate needs a [`RefusalCause`], an arm in [`explain`]
-//! and a source in [`report`].
+//! Unlike a limit that an operator has set, this makes the cluster degraded.
 
 use super::observe::Observations;
 use super::problem::{Activity, Kind, Problem};
@@ -21,19 +20,29 @@ const NAME_BYTES_MAX: usize = 256;
 /// How the status presents a cause.
 struct Explanation {
     kind: Kind,
-    cannot: Activity,
+    cannot: &'static [Activity],
     /// Follows the name of the workspace.
     predicate: &'static str,
 }
 
 fn explain(cause: RefusalCause) -> Option<Explanation> {
-    let series = |predicate| Explanation { kind: Kind::SeriesRefused, cannot: Activity::AddSeries, predicate };
+    let series = |predicate| Explanation { kind: Kind::SeriesRefused, cannot: &[Activity::AddSeries], predicate };
     Some(match cause {
         RefusalCause::Unspecified => return None,
         RefusalCause::SeriesGrowth => series("is short of series memory, and refuses new series of the metric or job that grew most"),
         RefusalCause::SeriesFairShare => series("refuses new series, because it has used its fair share of series memory"),
         RefusalCause::SeriesOverrun => series("refuses new series, because it is among the largest on a node with more series than memory"),
         RefusalCause::SeriesLargerWorkspace => series("refuses new series, because a larger workspace has taken the series memory"),
+        RefusalCause::WriteMemory => Explanation {
+            kind: Kind::WritesRefused,
+            cannot: &[],
+            predicate: "sends more than a node has memory for, and some writes get 503",
+        },
+        RefusalCause::QueryQueue => Explanation {
+            kind: Kind::QueriesRefused,
+            cannot: &[],
+            predicate: "sends more queries than a node can queue, and some are refused",
+        },
     })
 }
 
@@ -42,7 +51,10 @@ pub(super) fn report(node: &ApiHandle) -> Vec<WorkspaceRefusal> {
     let shards = node.storage().shards().all();
     let series =
         shards.iter().flat_map(|local| local.allowance.refusals().into_iter().map(|one| of_series(local.workspace.as_str(), &one)));
-    distinct(series).into_iter().take(REPORTED_MAX).collect()
+    let of_cause = |cause: RefusalCause| move |workspace| WorkspaceRefusal { workspace, cause: cause.into(), series: None };
+    let writes = node.ingest().memory_refusals().workspaces().into_iter().map(of_cause(RefusalCause::WriteMemory));
+    let queries = node.query().refused().workspaces().into_iter().map(of_cause(RefusalCause::QueryQueue));
+    distinct(series.chain(writes).chain(queries)).into_iter().take(REPORTED_MAX).collect()
 }
 
 fn of_series(workspace: &str, refusal: &SeriesRefusal) -> WorkspaceRefusal {
@@ -80,7 +92,7 @@ pub(super) fn problems(meta: &MetaState, seen: &Observations) -> impl Iterator<I
         let Explanation { kind, cannot, predicate } = explain(refusal.cause())?;
         let problem = Problem::new(kind, format!("Workspace {} {predicate}.", refusal.workspace));
         let series = refusal.series.map(|RefusedSeries { metric, job, label }| status::RefusedSeries { metric, job, label });
-        Some(Problem { is_refusal: true, series, ..problem.preventing(&[cannot], [refusal.workspace].into()) })
+        Some(Problem { is_refusal: true, series, ..problem.preventing(cannot, [refusal.workspace].into()) })
     })
 }
 

@@ -4,7 +4,6 @@ use super::RETRY_AFTER;
 use crate::decode::DecodeError;
 use crate::import::ImportError;
 use crate::otlp::OtlpError;
-use crate::room::Shortage;
 use crate::route::RouteError;
 use crate::verdict::Rejections;
 use base::compute::ComputeError;
@@ -64,14 +63,10 @@ pub enum WriteError {
 }
 
 impl WriteError {
-    /// Returns the memory that the write has lacked, if that is why it must be repeated.
+    /// Whether the write must be repeated because this node or the leader of a shard lacks memory.
     #[must_use]
-    pub fn shortage(&self) -> Option<Shortage> {
-        match self {
-            Self::NoRoom { .. } => Some(Shortage::WritePool),
-            Self::Unavailable { cause: UnavailableCause::Route(RouteError::QueueFull(_)), .. } => Some(Shortage::Leader),
-            _ => None,
-        }
+    pub fn is_overload(&self) -> bool {
+        matches!(self, Self::NoRoom { .. } | Self::Unavailable { cause: UnavailableCause::Route(RouteError::QueueFull(_)), .. })
     }
 }
 
