@@ -36,10 +36,12 @@ pub enum DecodeError {
     },
     /// Its series take more memory than a request may have.
     #[error(
-        "the series of the request need more than {limit} bytes of memory, the most that this node gives to one request; \
+        "the request needs at least {needed} bytes of memory for its series, and this node gives {limit} to one request; \
          send smaller requests, or raise --storage.memory"
     )]
     OverBudget {
+        /// Bytes that were counted.
+        needed: usize,
         /// Bytes allowed.
         limit: usize,
     },

@@ -125,7 +125,7 @@ fn split_decoded(scratch: &mut Scratch, version: Version, decoded: &[u8], rules:
     for metadata in reader.metadata().iter().filter(|_| rules.required.is_empty()) {
         splitting.family(metadata.family, metadata.says);
     }
-    splitting.check_budget()?;
+    splitting.require_budget()?;
     let request = splitting.finish(rules.hash_key);
     (scratch.known_key, scratch.symbol_hashes) = (Some(key), hashes);
     Ok(request)
@@ -139,6 +139,8 @@ struct Splitting<'g, 'b> {
     families: BTreeMap<Cow<'b, str>, SeriesMetadata<'b>>,
     /// What they take, here and in the parts.
     family_bytes: usize,
+    /// Of the rows that were only measured.
+    discarded_bytes: usize,
     rules: &'g SplitRules<'g>,
     lookup: Option<Lookup<'g>>,
     version: Version,
@@ -158,6 +160,7 @@ impl<'g, 'b> Splitting<'g, 'b> {
             request: SplitRequest::default(),
             families: BTreeMap::new(),
             family_bytes: 0,
+            discarded_bytes: 0,
             rules,
             lookup,
             version,

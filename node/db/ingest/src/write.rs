@@ -183,7 +183,7 @@ impl<'a> WriteContext<'a> {
         }
     }
 
-    /// Splits within a budget that is reserved first, and again within a larger one if that does not suffice.
+    /// Splits within a budget that is reserved first, and again within the measured one if that does not suffice.
     async fn split_remote_write(
         &self,
         known: Option<&Arc<KnownSeries>>,
@@ -196,12 +196,12 @@ impl<'a> WriteContext<'a> {
         loop {
             reservation.grow_to(budget.total_bytes()).await?;
             let input = body.clone();
-            let bytes_max = budget.rows_bytes;
             let work = move |splitter: &mut Splitter, _: &Workspace, rules: &SplitRules<'_>| {
-                Ok(splitter.split(version, &input, &BodyLimits::default(), &SplitRules { bytes_max, ..*rules })?)
+                let rules = SplitRules { bytes_max: budget.rows_bytes, measured_bytes_max: budget.rows_bytes_max(), ..*rules };
+                Ok(splitter.split(version, &input, &BodyLimits::default(), &rules)?)
             };
             match self.split_with(known, is_small, work).await {
-                Err(WriteError::Decode(DecodeError::OverBudget { .. })) => budget = budget.raised()?,
+                Err(WriteError::Decode(DecodeError::OverBudget { needed, .. })) => budget = budget.raised(needed)?,
                 result => return result.inspect(|split| reservation.claim().shrink_to(body.len() + split.bytes())),
             }
             is_small = false;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use tempfile::NamedTempFile;
 
 const INTERVAL_SECONDS: f64 = 5.0;
@@ -16,6 +17,7 @@ struct Site {
     watchdog: Watchdog,
     caller: Caller,
     body: Arc<Mutex<Bytes>>,
+    requests: Arc<AtomicUsize>,
     large_targets: usize,
     _node: Single,
     _config: NamedTempFile,
@@ -26,7 +28,12 @@ impl Site {
     async fn start(large_targets: usize, settings: &str) -> Self {
         let body = Arc::new(Mutex::new(exposition(1, 0)));
         let served = Arc::clone(&body);
-        let answer = move || std::future::ready(([("content-type", "text/plain; version=0.0.4")], served.lock().clone()));
+        let requests = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&requests);
+        let answer = move || {
+            counted.fetch_add(1, Ordering::Relaxed);
+            std::future::ready(([("content-type", "text/plain; version=0.0.4")], served.lock().clone()))
+        };
         let url = http::serve(axum::Router::new().fallback(answer)).await;
         let address = url.trim_start_matches("http://");
         let groups: Vec<String> =
@@ -37,8 +44,15 @@ impl Site {
         let config = NamedTempFile::new().unwrap();
         std::fs::write(&config, format!("scrape_configs: [{large}, {small}]\n")).unwrap();
         let node = Single::start(&[NODE_OF_512_MIB[0], NODE_OF_512_MIB[1], &format!("--scrape.config-file={}", config.path().display())]);
-        let site =
-            Self { watchdog: Watchdog::start(node.pid()), caller: caller(&[&node.url]), body, large_targets, _node: node, _config: config };
+        let site = Self {
+            watchdog: Watchdog::start(node.pid()),
+            caller: caller(&[&node.url]),
+            body,
+            requests,
+            large_targets,
+            _node: node,
+            _config: config,
+        };
         site.wait_for(&format!("sum(up) == {}", large_targets + 1)).await;
         site
     }
@@ -51,11 +65,11 @@ impl Site {
         eventually_async(query, || async { self.result(query).await.is_object().then_some(()) }).await;
     }
 
-    /// Replaces the body, and waits until each large target has stored the result of three scrapes of it.
+    /// Replaces the body, and waits until the large targets have been asked for it four times.
     async fn grow_to(&self, body: Bytes) {
         *self.body.lock() = body;
-        let scrapes = r#"count_over_time((scrape_samples_scraped{job="large"} != 1)[10m:10s])"#;
-        self.wait_for(&format!("count({scrapes} >= 3) == {}", self.large_targets)).await;
+        self.requests.store(0, Ordering::Relaxed);
+        eventually_async("four rounds", || async { (self.requests.load(Ordering::Relaxed) >= 4 * self.large_targets).then_some(()) }).await;
     }
 
     /// Returns the errors of the large targets that are down.
@@ -112,4 +126,14 @@ async fn c16_a_target_of_43_mib_whose_series_are_dropped_stays_up() {
     site.grow_to(exposition(900_000, 14)).await;
     site.assert_unharmed("900,000 dropped series").await;
     site.wait_for(r#"min_over_time(up{job="large"}[10m]) == 1 and on () count(requests_total) == 900"#).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn c16_of_many_large_targets_those_that_fit_stay_up() {
+    let site = Site::start(12, "").await;
+    site.grow_to(exposition(150_000, 14)).await;
+    site.assert_unharmed("12 targets of 150,000 series").await;
+    let errors = site.errors().await;
+    assert!((1..10).contains(&errors.len()) && errors.iter().all(|error| error.contains("--storage.memory")), "{errors:?}");
 }

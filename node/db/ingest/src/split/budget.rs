@@ -1,4 +1,6 @@
 //! The memory that a split takes. A few bytes of a request can stand for many: symbols, relabel rules and buckets expand.
+//!
+//! A split that exceeds its budget goes on without keeping rows, and reports what it needs. So a request that can never fit takes no more.
 
 use super::Splitting;
 use super::parts::Adding;
@@ -17,13 +19,29 @@ const SYMBOL_BYTES: usize = 48;
 const FAMILY_BYTES: usize = 128;
 
 impl<'b> Splitting<'_, 'b> {
-    pub(super) fn check_budget(&self) -> Result<(), DecodeError> {
+    fn needed_bytes(&self) -> usize {
         let learned_bytes = self.request.learned.len() * size_of::<Learned>();
-        let bytes = self.parts.bytes() + learned_bytes + self.family_bytes + self.symbols.len() * SYMBOL_BYTES;
-        if bytes > self.rules.bytes_max { Err(DecodeError::OverBudget { limit: self.rules.bytes_max }) } else { Ok(()) }
+        self.discarded_bytes + self.parts.bytes() + learned_bytes + self.family_bytes + self.symbols.len() * SYMBOL_BYTES
     }
 
-    /// Whether the part of a series alone exceeds the budget. The rest of the series can be skipped, because the next check fails.
+    /// Discards the rows if they exceed the budget, and fails if there is no point in measuring more.
+    pub(super) fn check_budget(&mut self) -> Result<(), DecodeError> {
+        let needed = self.needed_bytes();
+        if needed > self.rules.bytes_max {
+            self.discarded_bytes += self.parts.bytes();
+            self.parts.discard();
+        }
+        if needed > self.rules.measured_bytes_max { self.require_budget() } else { Ok(()) }
+    }
+
+    /// Fails if the split has exceeded its budget at any time.
+    pub(super) fn require_budget(&self) -> Result<(), DecodeError> {
+        let needed = self.needed_bytes();
+        let limit = self.rules.bytes_max;
+        if needed > limit || self.discarded_bytes > 0 { Err(DecodeError::OverBudget { needed, limit }) } else { Ok(()) }
+    }
+
+    /// Whether the part of a series alone exceeds the budget. The rest of the series can be skipped, because the split will fail.
     pub(super) fn is_part_over_budget(&mut self, adding: &Adding<'_>) -> bool {
         adding.current.is_some_and(|(_, part)| self.parts.rows(part).bytes() > self.rules.bytes_max)
     }

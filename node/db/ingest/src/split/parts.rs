@@ -112,6 +112,11 @@ impl<'a> OpenParts<'a> {
         self.open.iter().map(|part| part.rows.bytes() + part.rows.rows() as usize * per_row).sum()
     }
 
+    /// Frees all rows. The parts must not be used afterwards, except to measure more rows.
+    pub(super) fn discard(&mut self) {
+        self.open.iter_mut().for_each(|part| part.rows = RowsBuilder::default());
+    }
+
     /// The part that a sample goes to, with its series begun there.
     #[inline]
     pub(super) fn place(&mut self, adding: &mut Adding<'_>, sample: Sample, limits: &AdmitLimits) -> Result<usize, Refusal> {

@@ -30,6 +30,8 @@ pub struct SplitRules<'a> {
     pub follows_twins: bool,
     /// The memory that splitting a remote write body may take beside the body.
     pub bytes_max: usize,
+    /// Beyond `bytes_max`, rows are only measured, up to this size.
+    pub measured_bytes_max: usize,
 }
 
 impl<'a> SplitRules<'a> {
@@ -45,6 +47,7 @@ impl<'a> SplitRules<'a> {
             relabel: Relabel::NONE,
             follows_twins: false,
             bytes_max: usize::MAX,
+            measured_bytes_max: usize::MAX,
         }
     }
 

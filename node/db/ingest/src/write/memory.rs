@@ -8,8 +8,6 @@ use cluster::view::Workspace;
 use model::limits::REMOTE_WRITE_DECODED_BYTES_MAX;
 use std::sync::Arc;
 
-/// The factor by which a limit rises after a step has reached it.
-pub(super) const GROWTH: usize = 4;
 const ROWS_BYTES_MIN: usize = 16 << 10;
 /// What one request may take on any node. It holds the largest OTLP request.
 const REQUEST_BYTES_MIN: usize = 256 << 20;
@@ -60,15 +58,20 @@ impl SplitBudget {
         self.input_bytes + self.rows_bytes
     }
 
-    /// Returns the next larger budget, or the error for the sender if this one is the largest.
-    pub(super) fn raised(self) -> Result<Self, DecodeError> {
-        if self.total_bytes() >= self.request_bytes_max {
-            return Err(DecodeError::OverBudget { limit: self.request_bytes_max });
+    /// The most that a budget can have for rows.
+    pub(super) fn rows_bytes_max(self) -> usize {
+        self.request_bytes_max.saturating_sub(self.input_bytes)
+    }
+
+    /// Returns a budget for rows of at least `needed_bytes`, or the error for the sender.
+    pub(super) fn raised(self, needed_bytes: usize) -> Result<Self, DecodeError> {
+        if needed_bytes > self.rows_bytes_max() || self.rows_bytes == self.rows_bytes_max() {
+            return Err(DecodeError::OverBudget { needed: self.input_bytes + needed_bytes, limit: self.request_bytes_max });
         }
-        Ok(self.with_rows(GROWTH * self.rows_bytes))
+        Ok(self.with_rows((needed_bytes + needed_bytes / 3).max(2 * self.rows_bytes)))
     }
 
     fn with_rows(self, bytes: usize) -> Self {
-        Self { rows_bytes: bytes.min(self.request_bytes_max.saturating_sub(self.input_bytes)), ..self }
+        Self { rows_bytes: bytes.min(self.rows_bytes_max()), ..self }
     }
 }

@@ -6,7 +6,6 @@ mod export;
 
 pub use export::{Exported, write_otlp};
 
-use super::memory::GROWTH;
 use super::{Reservation, WriteError};
 use crate::IngestHandle;
 use crate::otlp::{EXPANDED_BYTES_MAX, Encoding, OtlpError, Translation, json};
@@ -22,6 +21,8 @@ const INLINE_BYTES: usize = 128 << 10;
 /// The first limit of the series, as a multiple of the message's size. It suffices if they are in the series cache.
 const EXPANSION: usize = 5;
 const BUDGET_BYTES_MIN: usize = 64 << 10;
+/// The factor by which a limit rises.
+const GROWTH: usize = 4;
 
 /// An OTLP export request as plain protobuf, with the memory that is reserved for it.
 #[derive(Debug)]

@@ -1,6 +1,7 @@
 //! Write requests of every format, as large as their limits allow.
 
 use crate::support::{compress, now_ms, series, write_request};
+use crate::wire::{Request2, Sample, Series2};
 use bytes::Bytes;
 use exchange::chunk::Encoder;
 use model::limits::{REMOTE_WRITE_COMPRESSED_BYTES_MAX, REMOTE_WRITE_DECODED_BYTES_MAX};
@@ -70,6 +71,21 @@ pub(super) fn incompressible() -> Upload {
         |number: usize| (0..64).map(|at| format!("{:016x}", (number * 64 + at).wrapping_mul(0x9e37_79b9_7f4a_7c15))).collect::<String>();
     let time_ms = now_ms();
     Upload::remote_write("application/x-protobuf", &fill(REMOTE_WRITE_COMPRESSED_BYTES_MAX, |n| series_1(n, &noise(n), time_ms)))
+}
+
+/// Remote write 2.0 with `count` series. Each has a value of 2,000 bytes of its own, and `shared` more labels that refer to one such value.
+pub(super) fn version_2(count: u32, shared: u32) -> Upload {
+    let names = ["", "__name__", "m", "own"].map(str::to_owned).into_iter().chain((0..shared).map(|label| format!("shared{label:02}")));
+    let symbols = names.chain((0..count).map(|number| format!("{number:02000}"))).collect();
+    let first_value = 4 + shared;
+    let samples = vec![Sample { value: 1.0, timestamp: now_ms(), start_timestamp: 0 }];
+    let series = |number: u32| {
+        let labels_refs =
+            [1, 2, 3, first_value + number].into_iter().chain((0..shared).flat_map(|label| [4 + label, first_value])).collect();
+        Series2 { labels_refs, samples: samples.clone(), ..Series2::default() }
+    };
+    let message = Request2 { symbols, timeseries: (0..count).map(series).collect() };
+    Upload::remote_write("application/x-protobuf;proto=io.prometheus.write.v2.Request", &message.encode_to_vec())
 }
 
 fn field(tag: u32, bytes: &[u8]) -> Vec<u8> {
