@@ -39,7 +39,7 @@ proptest! {
         match split(bytes_max) {
             Ok(request) => prop_assert!(request.bytes() == needed_bytes && needed_bytes <= bytes_max),
             Err(error) => {
-                prop_assert!(matches!(error, DecodeError::OverBudget { needed, limit } if limit == bytes_max && needed > limit));
+                assert!(matches!(error, DecodeError::OverBudget { needed, limit } if limit == bytes_max && needed > limit));
                 prop_assert!(needed_bytes + 200 * (count as usize + 4) > bytes_max);
             }
         }
