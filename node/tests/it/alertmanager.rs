@@ -58,7 +58,7 @@ impl Sink {
         }
         let requests = Requests::default();
         let router = axum::Router::new().route("/{path}", axum::routing::post(receive)).with_state(Arc::clone(&requests));
-        Self { url: http::serve(router).await, requests }
+        Self { url: http::serve(router.layer(axum::extract::DefaultBodyLimit::disable())).await, requests }
     }
 
     fn of(&self, alertname: &str) -> Vec<Received> {

@@ -203,6 +203,6 @@ mod tests {
         assert_eq!(text.as_deref(), Some("per-user rules limit (limit: 6 actual: 7) exceeded"));
         assert!(exceeded(&limits(Some(3), None), before, after).unwrap().contains("rule groups limit (limit: 3 actual: 4)"));
         assert_eq!(exceeded(&limits(Some(1), Some(1)), after, before), None, "fewer than before");
-        assert_eq!(count(&STANDARD.encode("a: 1")), Count::default());
+        assert_eq!(count(&STANDARD.encode("a: 1")), Count { bytes: 4 * TEXT_COPIES, ..Count::default() });
     }
 }

@@ -7,24 +7,28 @@ use tsdb::resolve::NewSeries;
 
 /// How long a measurement applies if no other one follows, as when the meta group has no leader.
 const VALID_FOR: Duration = Duration::from_secs(30);
+/// The measurement of a follower travels by way of the meta leader, so it can lack what was admitted under this many grants.
+const FOLLOWER_LAG: usize = 3;
 
 #[derive(Clone, Copy, Debug)]
 struct Grant {
     room: Room,
     received: Instant,
     admitted_bytes: u64,
-    /// Admitted under the previous grant, and perhaps not included in this measurement.
-    earlier_bytes: u64,
+    /// Admitted under the previous grants, newest first, and perhaps not included in this measurement.
+    earlier_bytes: [u64; FOLLOWER_LAG],
 }
 
 impl Grant {
-    fn after(previous: Option<Self>, room: Room) -> Self {
-        Self { room, received: Instant::now(), admitted_bytes: 0, earlier_bytes: previous.map_or(0, |grant| grant.admitted_bytes) }
+    /// `lag` is the number of previous grants that `room` may not reflect.
+    fn after(previous: Option<Self>, room: Room, lag: usize) -> Self {
+        let mut admitted = previous.into_iter().flat_map(|grant| [grant.admitted_bytes].into_iter().chain(grant.earlier_bytes)).take(lag);
+        Self { room, received: Instant::now(), admitted_bytes: 0, earlier_bytes: std::array::from_fn(|_| admitted.next().unwrap_or(0)) }
     }
 
     /// Only half of the room is used before the next measurement, because other workspaces count on the same free memory.
     fn is_exhausted_by(&self, bytes: u64, access: Access) -> bool {
-        let unmeasured = self.admitted_bytes + self.earlier_bytes;
+        let unmeasured = self.admitted_bytes + self.earlier_bytes.iter().sum::<u64>();
         unmeasured > 0 && unmeasured + bytes > access.bytes_of(self.room) / 2
     }
 }
@@ -70,11 +74,11 @@ pub(super) struct Grants {
 impl Grants {
     pub(super) fn set_local(&mut self, measured: Measurement) {
         self.measured = measured;
-        self.local = Some(Grant::after(self.local, measured.room));
+        self.local = Some(Grant::after(self.local, measured.room, 1));
     }
 
     pub(super) fn set_followers(&mut self, room: Room) {
-        self.followers = Some(Grant::after(self.followers, room));
+        self.followers = Some(Grant::after(self.followers, room, FOLLOWER_LAG));
     }
 
     pub(super) fn local_room(&self) -> Option<Room> {
@@ -118,7 +122,7 @@ impl Grants {
 
     pub(super) fn refund(&mut self, bytes: u64) {
         for grant in self.valid() {
-            grant.earlier_bytes = grant.earlier_bytes.saturating_sub(bytes.saturating_sub(grant.admitted_bytes));
+            grant.earlier_bytes[0] = grant.earlier_bytes[0].saturating_sub(bytes.saturating_sub(grant.admitted_bytes));
             grant.admitted_bytes = grant.admitted_bytes.saturating_sub(bytes);
         }
     }

@@ -132,7 +132,9 @@ impl RulePlan {
     fn turn(&self, rule: &RuleNeeds, outages: &[Outage], slot: Cursor) -> RuleTurn {
         let turn = |(scope, cursor): (&TargetScope, &ScopeCursor)| {
             let takes_part = cursor.next_ms == slot.slot_ms && self.ready.contains(scope);
-            let is_after_outage = outages.iter().any(|outage| outage.start_ms < slot.slot_ms && cursor.evaluated_ms < outage.end_ms);
+            // Slots are also skipped between an outage and the first scrape after it.
+            let has_skipped = |outage: &Outage| outage.start_ms < slot.slot_ms && cursor.evaluated_ms < outage.end_ms + SILENCE_MS_MAX;
+            let is_after_outage = outages.iter().filter(|outage| !outage.is_refusal()).any(has_skipped);
             let unseen_ms = if is_after_outage { (slot.slot_ms - cursor.evaluated_ms - slot.interval_ms).max(0) } else { 0 };
             (*scope, takes_part.then(|| ScopeTurn { unseen_ms, keeps_fired_by_ms: rule.keeps_fired_by_ms(*scope, outages, slot) }))
         };
