@@ -89,7 +89,7 @@ async fn c16_a_rule_that_matches_100000_series_and_its_readers_kill_no_node() {
     let restarted = [1, 2, 3].map(|number| peak_mib(&up, number));
     assert!(restarted.iter().all(|peak| *peak < MACHINE_MIB), "{restarted:?} MiB");
     assert!(sink.statuses("Flood").iter().all(|status| status == "firing"));
-    eprintln!("{admitted} alerts, peaks of {peaks:?} MiB, and of {restarted:?} MiB after a restart");
+    let _ = writeln!(std::io::stderr(), "{admitted} alerts, peaks of {peaks:?} MiB, and of {restarted:?} MiB after a restart");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

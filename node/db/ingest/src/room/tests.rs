@@ -98,7 +98,7 @@ async fn c16_equal_workspaces_take_turns_with_large_requests_and_imports() {
             sleep(time).await;
             claim.waited()
         };
-        let waits = join_all(["many"; 12].into_iter().chain(["one"]).map(|workspace| large(workspace))).await;
+        let waits = join_all(["many"; 12].into_iter().chain(["one"]).map(large)).await;
         assert!(waits[12] <= 2 * time, "{traffic:?}: {waits:?}");
     }
 }
