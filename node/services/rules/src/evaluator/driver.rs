@@ -162,7 +162,10 @@ impl Driver {
         let position = GroupPosition { schedule: assignment.schedule, last, next, passed_ms: self.passed_ms, is_overrunning, now_ms };
         let Some(pass) = Box::pin(self.next_pass(&gate, position)).await? else {
             self.attempted_ms = None;
-            return Ok(());
+            // A wait that began before the feature level rose is not stored yet.
+            let is_unstored = self.is_waiting && self.read(|state| state.waiting.is_empty() && state.cursor == last) == Some(true);
+            let edits = if is_unstored { self.cursor_edits(&self.cursors) } else { Vec::new() };
+            return if edits.is_empty() { Ok(()) } else { self.commit(revision, sequence, last, edits).await };
         };
         Box::pin(self.evaluate(&gate, DuePass { pass, sequence, last, missed }, &observed)).await
     }

@@ -229,7 +229,13 @@ impl SurveyBuilder {
         // Only the first outage that a series has missed counts, so later ones do not renew the wait.
         let (earlier, missed) = self.outages.split_at(self.outages.partition_point(|outage| outage.end_ms < overdue_ms));
         match missed.first().filter(|outage| overdue_ms >= outage.start_ms - self.offset_ms - PUNCTUAL_MS) {
-            Some(outage) => Some(after(outage, SILENCE_MS_MAX)),
+            Some(outage) => {
+                let shortfall = after(outage, SILENCE_MS_MAX);
+                // A backlog had begun to arrive when the next outage began, even if no read has seen it shrink.
+                let interruption = missed.get(1).filter(|next| shortfall.has_resumed && next.start_ms <= outage.end_ms + STALL_MS);
+                let resumed_ms = interruption.map_or(Timestamp::MIN, |next| next.end_ms + STALL_MS);
+                Some(Shortfall { silence_end_ms: shortfall.silence_end_ms.max(resumed_ms), ..shortfall })
+            }
             // It has passed an outage, and may still be catching up.
             None => {
                 let passed = earlier.last().filter(|_| overdue_ms + LATENCY_MS < self.read_ms)?;
