@@ -140,7 +140,7 @@ fn run_until_signal(config: Config, stop_on: StopOn, sampler: Option<Box<dyn Sam
             }
         };
         started.node.profiles().install(sampler);
-        started.node.cluster().tasks().spawn("memory guard", crate::memory_guard::run(started.node.storage().query_memory().clone()));
+        started.node.cluster().tasks().spawn("memory guard", crate::memory_guard::run(Arc::clone(started.node.ingest())));
         if let Some(exporter) = exporter {
             started.node.cluster().tasks().spawn("span export", exporter.run(Arc::clone(started.node.cluster().tracer())));
         }

@@ -1,8 +1,9 @@
-//! Stops large reads while the measured memory of the process is close to its limit. It covers what no pool accounts for.
+//! Stops large reads and writes while the measured memory of the process is close to its limit. It covers what no pool accounts for.
 
 use base::config::Machine;
+use ingest::IngestHandle;
+use std::sync::Arc;
 use std::time::Duration;
-use storage::read::memory::QueryMemory;
 
 /// The process is full when less than one part in this many of its limit is free.
 const MARGIN_DIVISOR: u64 = 16;
@@ -12,23 +13,34 @@ const PAUSE_MS_MIN: u64 = 10;
 const PAUSE_MS_MAX: u64 = 1000;
 
 /// Measures until it is dropped. Does nothing on a system without `/proc`.
-pub(crate) async fn run(memory: QueryMemory) {
-    let limit_bytes = Machine::read().memory_bytes;
+pub(crate) async fn run(ingest: Arc<IngestHandle>) {
+    let memory = ingest.storage().query_memory();
+    let limit_bytes = limit_bytes();
     let full_bytes = limit_bytes - limit_bytes / MARGIN_DIVISOR;
     let mut was_full = false;
     while let Some(used_bytes) = std::fs::read_to_string("/proc/self/status").ok().and_then(|status| anonymous_bytes(&status)) {
         let is_full = used_bytes >= full_bytes;
         if is_full && !was_full {
-            tracing::warn!(used_bytes, limit_bytes, "the process is close to its memory limit, so large reads wait");
+            tracing::warn!(used_bytes, limit_bytes, "the process is close to its memory limit, so large reads and writes wait");
         }
         if is_full || was_full {
             memory.set_node_full(is_full);
         }
         was_full = is_full;
-        let pause_ms = (full_bytes.saturating_sub(used_bytes) / GROWTH_BYTES_PER_MS).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX);
+        let free_bytes = full_bytes.saturating_sub(used_bytes);
+        ingest.free_memory_bytes().send_replace(free_bytes);
+        let pause_ms = (free_bytes / GROWTH_BYTES_PER_MS).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX);
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
     }
     memory.set_node_full(false);
+    ingest.free_memory_bytes().send_replace(u64::MAX);
+}
+
+/// Returns the memory of the machine or the container, or the limit of `ulimit -m` if that is lower. The kernel does not enforce the latter.
+pub(crate) fn limit_bytes() -> u64 {
+    let limits = std::fs::read_to_string("/proc/self/limits").unwrap_or_default();
+    let resident = limits.lines().find_map(|line| line.strip_prefix("Max resident set")?.split_whitespace().next()?.parse().ok());
+    Machine::read().memory_bytes.min(resident.unwrap_or(u64::MAX))
 }
 
 /// Returns the resident memory that the kernel cannot reclaim.

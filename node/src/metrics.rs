@@ -1,6 +1,5 @@
 //! The recorder of the process. Each crate defines its own metrics.
 
-use base::config::Machine;
 use cluster::exposition::Exposition;
 use metrics::{describe_gauge, gauge};
 use metrics_exporter_prometheus::PrometheusBuilder;
@@ -22,7 +21,7 @@ pub fn install() -> Option<Exposition> {
     metrics::set_global_recorder(exposition.clone()).ok()?;
     describe();
     gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION"), "revision" => crate::BUILD.revision, "application" => "flotilla").set(1.0);
-    gauge!(MEMORY_LIMIT).set(Machine::read().memory_bytes as f64);
+    gauge!(MEMORY_LIMIT).set(crate::memory_guard::limit_bytes() as f64);
     Some(exposition)
 }
 

@@ -121,6 +121,8 @@ pub struct Shard {
     durable_cold: Mutex<Cold>,
     /// The last entry whose deletes [`Shard::clean_tombstones`] was asked to carry out.
     cleaned_until: AtomicU64,
+    /// See [`Shard::limit_metadata`].
+    metadata_bytes_max: AtomicU64,
     /// Entry time of the last `EvictIdle`, for the leader that proposes the next.
     last_evict_ms: AtomicI64,
     /// The newest sample there was at that entry.
@@ -210,6 +212,7 @@ impl Shard {
             cleanup: Mutex::default(),
             durable_cold: Mutex::default(),
             cleaned_until: AtomicU64::new(0),
+            metadata_bytes_max: AtomicU64::new(u64::MAX),
             last_evict_ms: AtomicI64::new(0),
             last_evict_newest_ms: AtomicI64::new(0),
             early_evictions: AtomicU64::new(0),
@@ -372,9 +375,15 @@ impl Shard {
     /// Keeps of `metadata` what would change what the shard knows, while it fits. Only the leader calls this.
     pub(crate) fn retain_new_metadata(&self, metadata: &mut Vec<crate::metadata::FamilyMetadata<'_>>) {
         if !metadata.is_empty() {
-            let dropped = self.told.known_families().retain_admitted(metadata, self.config.metadata_bytes_max);
+            let bytes_max = self.config.metadata_bytes_max.min(self.metadata_bytes_max.load(Ordering::Relaxed));
+            let dropped = self.told.known_families().retain_admitted(metadata, bytes_max);
             (0..dropped).for_each(|_| crate::metrics::count_metadata_dropped());
         }
+    }
+
+    /// Sets how much metric metadata every replica can hold. As the leader, this replica proposes no more.
+    pub fn limit_metadata(&self, bytes: u64) {
+        self.metadata_bytes_max.store(bytes, Ordering::Relaxed);
     }
 
     /// Estimates the memory of the metric metadata.

@@ -7,3 +7,5 @@ mod scrapes;
 mod together;
 mod watchdog;
 mod writes;
+
+pub(crate) use watchdog::small_cluster;

@@ -183,7 +183,9 @@ impl RemoteWriteError {
             Self::Ingest(Refused::Decode(_) | Refused::Otlp(_) | Refused::Rejected { .. }) => StatusCode::BAD_REQUEST,
             Self::Ingest(Refused::Forbidden { .. }) => StatusCode::FORBIDDEN,
             Self::Ingest(Refused::RateLimited { .. }) => StatusCode::TOO_MANY_REQUESTS,
-            Self::Ingest(Refused::NoRoom { .. }) | Self::Ingest(Refused::Unavailable { .. }) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Ingest(Refused::NoRoom { .. } | Refused::NoFreeMemory { .. } | Refused::Unavailable { .. }) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
         }
     }
 
@@ -220,7 +222,7 @@ impl RemoteWriteError {
             Self::Body(BodyError::NoRoom) => Some(ingest::write::RETRY_AFTER),
             Self::Ingest(Refused::RateLimited { retry_after, .. })
             | Self::Ingest(Refused::Unavailable { retry_after, .. })
-            | Self::Ingest(Refused::NoRoom { retry_after }) => Some(*retry_after),
+            | Self::Ingest(Refused::NoRoom { retry_after } | Refused::NoFreeMemory { retry_after, .. }) => Some(*retry_after),
             Self::Header(_)
             | Self::Body(_)
             | Self::Ingest(Refused::Decode(_) | Refused::Otlp(_))

@@ -39,7 +39,9 @@ impl SampleWriter for Database {
 fn failure(error: WriteError) -> WriteFailure {
     let kind = match error {
         WriteError::RateLimited { retry_after, .. } => WriteFailureKind::RateLimited(retry_after),
-        WriteError::NoRoom { retry_after } | WriteError::Unavailable { retry_after, .. } => WriteFailureKind::Unavailable(retry_after),
+        WriteError::NoRoom { retry_after } | WriteError::NoFreeMemory { retry_after, .. } | WriteError::Unavailable { retry_after, .. } => {
+            WriteFailureKind::Unavailable(retry_after)
+        }
         WriteError::Rejected { .. } => WriteFailureKind::Rejected,
         WriteError::Decode(_) | WriteError::Otlp(_) | WriteError::Forbidden { .. } => WriteFailureKind::Invalid,
     };

@@ -15,6 +15,7 @@ use limits::overloads::OverloadRefusals;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use storage::StorageHandle;
+use tokio::sync::watch;
 
 /// The state of this layer, and the layers below it.
 #[derive(Debug)]
@@ -26,6 +27,7 @@ pub struct IngestHandle {
     proposal_room: FairPool,
     scrape_memory: Arc<ScrapeMemory>,
     memory_refusals: OverloadRefusals,
+    free_memory_bytes: watch::Sender<u64>,
     writes: Lane,
     known: Arc<KnownSeries>,
     series_ids: SeriesIds,
@@ -49,6 +51,7 @@ impl IngestHandle {
             proposal_room: FairPool::new("proposals", shares.proposals / 2),
             scrape_memory: Arc::new(ScrapeMemory::new(limits.cluster().config().storage.memory_bytes)),
             memory_refusals: OverloadRefusals::default(),
+            free_memory_bytes: watch::Sender::new(u64::MAX),
             writes: Lane::for_writes(),
             known: Arc::new(KnownSeries::new(usize::try_from(shares.known_series).unwrap_or(usize::MAX))),
             series_ids: SeriesIds::default(),
@@ -109,6 +112,12 @@ impl IngestHandle {
     #[must_use]
     pub fn memory_refusals(&self) -> &OverloadRefusals {
         &self.memory_refusals
+    }
+
+    /// How much the process may still allocate, as it was last measured.
+    #[must_use]
+    pub fn free_memory_bytes(&self) -> &watch::Sender<u64> {
+        &self.free_memory_bytes
     }
 
     /// Threads for large bodies of write requests.

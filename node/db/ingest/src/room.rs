@@ -148,6 +148,12 @@ impl Claim {
         standing
     }
 
+    /// Returns how much of the growth to `bytes` lies beyond the size of the pool.
+    pub(crate) fn excess_bytes(&self, bytes: usize) -> usize {
+        let excess_bytes = bytes.saturating_sub(self.pool.size_bytes);
+        if excess_bytes == 0 { 0 } else { excess_bytes.min(bytes.saturating_sub(self.pool.ledger.lock().bytes(self.id))) }
+    }
+
     /// Lowers the claim to at most `bytes`.
     pub fn shrink_to(&self, bytes: usize) {
         self.pool.ledger.lock().shrink(self.id, bytes);

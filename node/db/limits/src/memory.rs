@@ -132,6 +132,7 @@ fn measure(
         let of_shard = Room { bytes: room.bytes / shards, overdraft_bytes: room.overdraft_bytes / shards, ..room };
         for (local, used) in replicas.into_iter().filter(|(local, _)| !is_replaying && !replaying.contains(&local.id)) {
             local.allowance.set_local(Measurement { used, room: of_shard, is_reserved });
+            local.shard.limit_metadata(local.allowance.capacity_bytes());
         }
         let used_bytes = usage.memory.bytes();
         let ratio = if room.bytes == 0 { 1.0 } else { used_bytes as f64 / (used_bytes + room.bytes) as f64 };

@@ -95,6 +95,9 @@ impl Quotas {
             let value = match value.as_number().and_then(|number| yaml::whole_number(&number.to_string())) {
                 Some(0) => Value::Null,
                 Some(count) => count.into(),
+                // Only the type of these matters for the error, and a copy can be large.
+                None if value.is_array() => Value::Array(Vec::new()),
+                None if value.is_object() => Value::Object(Map::new()),
                 None => value.clone(),
             };
             let one = Map::from_iter([(name.clone(), value)]);

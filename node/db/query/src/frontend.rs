@@ -97,6 +97,12 @@ pub fn run<'a>(node: &'a QueryHandle, workspaces: &'a Federation, request: Query
         let began = Instant::now();
         span::set_detail(&request.text);
         charge(node, workspaces, Class::Query).await?;
+        let mut _long_slot = None;
+        if super::parse::is_long(&request.text) {
+            let active = node.active().enter(info(node, workspaces, &request));
+            let slot = wait_for_extra_slot(node.long_slots(), workspaces, &active, began + request.timeout);
+            _long_slot = Some(span::timed("query_queue", slot).await?);
+        }
         let expr = span::timed("parse", super::parse::query(node, &request.text)).await?;
         blocked::check_query(node, workspaces, &request.text, &expr)?;
         run_charged(node, workspaces, request, &expr, began, Class::Query).await

@@ -17,6 +17,9 @@ use std::sync::Arc;
 use storage::StorageHandle;
 use storage::read::memory::Claim;
 
+/// There is one slot for long queries for each this much of the query memory.
+const LONG_QUERY_BYTES: u64 = 192 << 20;
+
 /// The state of this layer, and the layers below it.
 #[derive(Debug)]
 pub struct QueryHandle {
@@ -24,6 +27,7 @@ pub struct QueryHandle {
     slots: QuerySlots,
     stream_slots: QuerySlots,
     large_slots: QuerySlots,
+    long_slots: QuerySlots,
     cold_slots: QuerySlots,
     service_workers: Lane,
     refused: OverloadRefusals,
@@ -46,6 +50,7 @@ impl QueryHandle {
             slots: QuerySlots::new(config.max_concurrency),
             stream_slots: QuerySlots::new(config.max_concurrency / 2),
             large_slots: QuerySlots::part_of(config.max_concurrency, 4),
+            long_slots: QuerySlots::with_queue_of((config.memory_bytes / LONG_QUERY_BYTES) as usize, config.max_concurrency),
             cold_slots: QuerySlots::with_queue_of(limits.cluster().config().cold.query_concurrency, config.max_concurrency),
             service_workers: Lane::for_queries(),
             refused: OverloadRefusals::default(),
@@ -111,6 +116,11 @@ impl QueryHandle {
     /// Slots for queries that wait for memory or have done so. They need one in addition to a query slot.
     pub(crate) fn large_slots(&self) -> &QuerySlots {
         &self.large_slots
+    }
+
+    /// Slots for queries with many operators. They need one from before they are parsed until they end.
+    pub(crate) fn long_slots(&self) -> &QuerySlots {
+        &self.long_slots
     }
 
     /// Slots for queries that download from the cold store. They need one instead of a query slot.

@@ -9,6 +9,32 @@ use promql::ast::Expr;
 /// Bytes of a text that is parsed on the calling thread.
 const INLINE_BYTES_MAX: usize = 16 << 10;
 
+/// A query with more tokens is long. Its syntax tree and its plan take about 640 bytes for each.
+const SHORT_TOKENS_MAX: usize = 2048;
+
+/// Whether a query needs one of the slots for long queries before it is parsed. A string counts as one token.
+pub(crate) fn is_long(text: &str) -> bool {
+    if text.len() <= SHORT_TOKENS_MAX {
+        return false;
+    }
+    let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b':' | b'.');
+    let mut bytes = text.bytes().peekable();
+    let mut tokens = 0;
+    while let Some(first) = bytes.next() {
+        match first {
+            b'"' | b'\'' | b'`' => {
+                while let Some(byte) = bytes.next().filter(|byte| *byte != first) {
+                    bytes.next_if(|_| byte == b'\\' && first != b'`');
+                }
+            }
+            b'#' => while bytes.next_if(|byte| !matches!(byte, b'\n' | b'\r')).is_some() {},
+            _ => while is_word(&first) && bytes.next_if(is_word).is_some() {},
+        }
+        tokens += usize::from(!first.is_ascii_whitespace());
+    }
+    tokens > SHORT_TOKENS_MAX
+}
+
 /// Parses and checks a query.
 ///
 /// # Errors
@@ -33,4 +59,19 @@ pub async fn selectors(node: &QueryHandle, texts: &[&str]) -> Result<Vec<Vec<Mat
     }
     let texts: Vec<String> = texts.iter().map(|text| (*text).to_owned()).collect();
     Ok(node.cluster().compute(move || promql::parse_selectors(&texts, limits)).await.map_err(|_| QueryError::Aborted)??)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn c16_operators_make_a_query_long_and_strings_do_not() {
+        let sum = "+a".repeat(SHORT_TOKENS_MAX / 2);
+        for start in ["a", r#"a{b="\"'"}"#, r"a{b=`\`}", "a # it's\n"] {
+            assert!(is_long(&format!("{start}{sum}")), "{start}");
+        }
+        assert!(!is_long(&format!(r#"a{{b=~"\"{sum}{sum}"}}"#)));
+        assert!(!is_long(&["a_long_metric_name"; 500].join("  +  ")));
+    }
 }

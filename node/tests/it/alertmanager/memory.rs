@@ -1,15 +1,13 @@
 //! Floods of alerts, and of clients that list them, on small nodes.
 
 use super::{Node, Sink, config};
-use crate::support::{Caller, Joined, Up, ctl, eventually, eventually_async, free_ports, metric_at, now_ms, series};
+use crate::support::{Caller, Joined, PATIENCE, Up, ctl, eventually, eventually_async, free_ports, metric_at, now_ms, series};
 use futures::future::join_all;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 use std::io::Write;
 use std::net::TcpStream;
 
-/// The defaults on a machine of 512 MiB.
-const SMALL: [&str; 2] = ["--storage.memory=128MiB", "--query.memory=288MiB"];
 const MACHINE_MIB: u64 = 512;
 const LISTS: [&str; 4] = ["/alertmanager/api/v2/alerts", "/alertmanager/api/v2/alerts/groups", "/api/v1/alerts", "/api/v1/rules"];
 
@@ -43,7 +41,7 @@ fn peak_mib(up: &Up, number: u16) -> u64 {
 
 /// Returns how many alerts a list has, or `None` if the node asks the client to try again.
 async fn count_listed(caller: &Caller, node: usize, path: &str) -> Option<usize> {
-    let response = caller.request(node, Method::GET, path).send().await.unwrap();
+    let response = caller.request(node, Method::GET, path).timeout(3 * PATIENCE).send().await.unwrap();
     let status = response.status();
     let body = response.text().await.unwrap();
     if status == StatusCode::SERVICE_UNAVAILABLE && body.contains("--query.memory") {
@@ -59,7 +57,7 @@ async fn c16_a_rule_that_matches_100000_series_and_its_readers_kill_no_node() {
     const SERIES: usize = 100_000;
     let dir = tempfile::tempdir().unwrap();
     let sink = Sink::start().await;
-    let mut up = Up::ready(3, &dir, &[&SMALL[..], &["--self-metrics.interval=0", "--query.lookback-delta=1h"]].concat());
+    let mut up = crate::overload::small_cluster(3, &dir, &["--self-metrics.interval=0", "--query.lookback-delta=1h"]);
     let pids = up.node_pids();
     let node = Node::of(&up, 0);
     let caller = Caller::new(&up);

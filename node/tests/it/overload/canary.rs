@@ -119,8 +119,8 @@ receivers: [{{name: none}}, {{name: hook, webhook_configs: [{{url: '{url}/'}}]}}
 
     async fn check(&self, delay_max: Duration) {
         let incidents = self.incidents.borrow().clone();
-        let delay_of = |(number, began): (usize, &Instant)| Some(*self.pages.lock().get(&format!("Incident{number}"))? - *began);
-        let all_delays = || async { incidents.iter().enumerate().skip(1).map(delay_of).collect::<Option<Vec<_>>>() };
+        let delay_of = |number: usize| Some(*self.pages.lock().get(&format!("Incident{number}"))? - incidents[number]);
+        let all_delays = || async { (1..incidents.len()).map(delay_of).collect::<Option<Vec<_>>>() };
         let delay = eventually_async("every incident is paged", all_delays).await.into_iter().max().unwrap_or_default();
         let _ = writeln!(std::io::stderr(), "{}: the slowest of {} pages took {delay:?}", self.workspace, incidents.len());
         assert!(delay < delay_max, "{}: a page took {delay:?}", self.workspace);

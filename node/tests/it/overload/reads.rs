@@ -2,7 +2,7 @@
 
 use super::canary::{Canary, EGRESS};
 use super::routes::{DEFINITIONS, DOCUMENTS, SERIES, routes_of};
-use super::watchdog::{NODE_OF_512_MIB, Watchdog};
+use super::watchdog::{Watchdog, small_cluster};
 use crate::support::scrape::{Peer, flag, write};
 use crate::support::{Caller, PATIENCE, Up, compress, methods, now_ms, path_of, remote_write, seconds, send, series};
 use api::routes::Route;
@@ -29,7 +29,7 @@ struct WatchedNode {
 
 impl WatchedNode {
     fn start(dir: &tempfile::TempDir, flags: &[&str]) -> Self {
-        let up = Up::ready(1, dir, &[&NODE_OF_512_MIB, &[EGRESS][..], flags].concat());
+        let up = small_cluster(1, dir, &[&[EGRESS], flags].concat());
         Self { caller: Caller::new(&up), watchdog: Watchdog::start(up.node_pid(1)), up }
     }
 

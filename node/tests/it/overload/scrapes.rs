@@ -1,6 +1,6 @@
 //! Targets that grow up to the default limit of a body, beside a small target of the same workspace.
 
-use super::watchdog::{NODE_OF_512_MIB, Watchdog};
+use super::watchdog::{Watchdog, small_node};
 use crate::support::scrape::Peer;
 use crate::support::{Caller, Single, caller, eventually_async, http};
 use bytes::Bytes;
@@ -43,7 +43,7 @@ impl Site {
         let small = format!("{{job_name: small, scrape_interval: {INTERVAL_SECONDS}s, static_configs: [targets: ['127.0.0.1:{port}']]}}");
         let config = NamedTempFile::new().unwrap();
         std::fs::write(&config, format!("scrape_configs: [{large}, {small}]\n")).unwrap();
-        let node = Single::start(&[NODE_OF_512_MIB[0], NODE_OF_512_MIB[1], &format!("--scrape.config-file={}", config.path().display())]);
+        let node = small_node(&[&format!("--scrape.config-file={}", config.path().display())]);
         let site = Self {
             watchdog: Watchdog::start(node.pid()),
             caller: caller(&[&node.url]),

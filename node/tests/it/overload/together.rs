@@ -1,10 +1,11 @@
 //! A flood of heavy panels, alone and with other pressures.
 
 use super::canary::{Canary, EGRESS};
-use super::watchdog::{NODE_OF_512_MIB, Watchdog};
-use crate::support::{Caller, PATIENCE, Up, eventually_async, now_ms, remote_write, seconds, series, write_request};
+use super::watchdog::{Watchdog, small_cluster};
+use crate::support::{Caller, PATIENCE, eventually_async, now_ms, remote_write, seconds, series, write_request};
 use futures::future::join_all;
 use reqwest::{Method, StatusCode};
+use rustix::process::{Signal, kill_process};
 use std::cell::Cell;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -46,7 +47,7 @@ async fn panels(caller: &Caller) {
 #[ignore = "slow"]
 async fn heavy_panels_delay_no_page() {
     let dir = tempfile::tempdir().unwrap();
-    let up = Up::ready(1, &dir, &[NODE_OF_512_MIB[0], NODE_OF_512_MIB[1], EGRESS]);
+    let up = small_cluster(1, &dir, &[EGRESS]);
     let watchdog = Watchdog::start(up.node_pid(1));
     let caller = Caller::new(&up);
     store_panel_series(&caller).await;
@@ -65,7 +66,7 @@ async fn heavy_panels_delay_no_page() {
 #[ignore = "slow"]
 async fn c16_three_nodes_survive_all_pressures_and_a_restart_and_recover() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::ready(3, &dir, &[NODE_OF_512_MIB[0], NODE_OF_512_MIB[1], EGRESS]);
+    let up = small_cluster(3, &dir, &[EGRESS]);
     let pids = up.node_pids();
     let mut watchdogs: Vec<_> = pids.iter().copied().map(Watchdog::start).collect();
     let caller = Caller::new(&up);
@@ -87,20 +88,16 @@ async fn c16_three_nodes_survive_all_pressures_and_a_restart_and_recover() {
     let lists = flood(6, |number| caller.request(number % 3, Method::GET, ["/api/v1/alerts", "/alertmanager/api/v2/alerts"][number % 2]));
     let restart = async {
         sleep(PRESSURE).await;
-        let restarted = tokio::task::spawn_blocking(move || {
-            up.kill(3..=3);
-            up
-        });
-        let up = restarted.await.unwrap();
-        watchdogs.push(Watchdog::start(up.node_pid(3)));
+        kill_process(pids[2], Signal::KILL).unwrap();
+        // With the CPU saturated, it may catch up only after the pressure.
+        let restarted = eventually_async("the node runs again", || async { up.started_pid(3).filter(|pid| *pid != pids[2]) }).await;
+        watchdogs.push(Watchdog::start(restarted));
         sleep(PRESSURE).await;
-        up
     };
-    let mut survivor = None;
     let scenario = async {
         tokio::select! {
             _ = async { tokio::join!(panels(&caller), explosion, backlog, lists) } => {}
-            up = restart => survivor = Some(up),
+            () = restart => {}
         }
         // What an operator does about the explosion.
         caller.succeed(Method::DELETE, "/config/v1/rules/requests", "").await;
@@ -117,5 +114,5 @@ async fn c16_three_nodes_survive_all_pressures_and_a_restart_and_recover() {
     };
     Canary::beside(&canaries, Duration::from_secs(31), scenario).await;
     watchdogs.iter().for_each(|watchdog| watchdog.assert_within_limit("all pressures"));
-    assert_eq!(survivor.unwrap().node_pids()[..2], pids[..2], "a node has restarted");
+    assert_eq!(up.node_pids()[..2], pids[..2], "a node has restarted");
 }

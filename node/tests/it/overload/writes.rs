@@ -2,9 +2,9 @@
 
 mod bodies;
 
-use super::watchdog::{NODE_OF_512_MIB, Watchdog};
+use super::watchdog::{Watchdog, small_cluster};
 use crate::support::scrape::{Peer, flag, write};
-use crate::support::{Caller, Reply, Up, eventually_async, now_ms, send, send_once, series};
+use crate::support::{Caller, Reply, Single, Up, eventually_async, now_ms, send, send_once, series};
 use bodies::Upload;
 use futures::future::join_all;
 use model::limits::REMOTE_WRITE_DECODED_BYTES_MAX;
@@ -76,7 +76,7 @@ async fn backlog(nodes: u16, connections: usize) {
     let dir = tempfile::tempdir().unwrap();
     write(&dir, "a.rules", "groups: [{name: g, interval: 1s, rules: [{record: recorded, expr: vector(1)}]}]\n");
     let config = write(&dir, "prometheus.yml", &format!("rule_files: [a.rules]\n{}", Peer::start().jobs(&["job"])));
-    let up = Up::ready(nodes, &dir, &[NODE_OF_512_MIB[0], NODE_OF_512_MIB[1], &flag(&config)]);
+    let up = small_cluster(nodes, &dir, &[&flag(&config)]);
     let watchdogs: Vec<Watchdog> = up.node_pids().into_iter().map(Watchdog::start).collect();
     let small = SmallSender::start(&up).await;
     let caller = Caller::new(&up);
@@ -145,7 +145,7 @@ async fn stall(port: u16, upload: &Upload) -> TcpStream {
 /// Sends an upload from 12 fast clients at once, and then from 12 that stall. Returns the responses of those that were not refused for others.
 async fn at_its_limit(nodes: u16, upload: Upload) -> Vec<Reply> {
     let dir = tempfile::tempdir().unwrap();
-    let up = Up::ready(nodes, &dir, &NODE_OF_512_MIB);
+    let up = small_cluster(nodes, &dir, &[]);
     let watchdogs: Vec<Watchdog> = up.node_pids().into_iter().map(Watchdog::start).collect();
     let small = SmallSender::start(&up).await;
     let caller = Caller::new(&up);
@@ -238,4 +238,14 @@ async fn c16_imports_of_16_mib_of_chunks() {
 #[ignore = "slow"]
 async fn c16_imports_of_lines_of_10_mib() {
     assert_processed(&at_its_limit(1, bodies::import_lines()).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn c16_a_write_beyond_its_pool_needs_free_memory_in_the_process() {
+    let node = Single::start_with("ulimit -m 200000", "127.0.0.1", &["--storage.memory=128MiB"]);
+    let caller = crate::support::caller(&[&node.url]);
+    send(request(&caller, 0, &bodies::version_1(8 << 20))).await.expect(204);
+    let reply = send_once(request(&caller, 0, &bodies::version_1(REMOTE_WRITE_DECODED_BYTES_MAX))).await;
+    assert!(reply.expect(503).text().contains("memory"));
 }

@@ -29,8 +29,13 @@ impl Addresses {
 
     /// Returns the process of a node. Their numbers begin at 1.
     pub(crate) fn node_pid(&self, number: u16) -> Pid {
-        let text = fs::read_to_string(self.data.join(format!("node-{number}/pid"))).unwrap();
-        Pid::from_raw(text.trim().parse().unwrap()).unwrap()
+        self.started_pid(number).unwrap()
+    }
+
+    /// The same, or `None` while the node is writing its file.
+    pub(crate) fn started_pid(&self, number: u16) -> Option<Pid> {
+        let text = fs::read_to_string(self.data.join(format!("node-{number}/pid"))).ok()?;
+        Pid::from_raw(text.trim().parse().ok()?)
     }
 }
 

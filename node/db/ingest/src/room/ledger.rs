@@ -104,6 +104,10 @@ impl Ledger {
         self.entries.get(&id).map_or(Standing::Refused, |entry| entry.standing)
     }
 
+    pub(super) fn bytes(&self, id: u64) -> usize {
+        self.entries.get(&id).map_or(0, |entry| entry.bytes)
+    }
+
     /// Asks for `bytes` in total.
     pub(super) fn request(&mut self, id: u64, bytes: usize, queued_bytes: usize) -> Standing {
         let Some(entry) = self.entries.get_mut(&id) else { return Standing::Refused };

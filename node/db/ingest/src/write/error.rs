@@ -52,6 +52,14 @@ pub enum WriteError {
         /// When to come back.
         retry_after: Duration,
     },
+    /// The request exceeds the pool for writes, and the process does not have that much free memory.
+    #[error("the node lacks {} MiB of free memory for this request; send smaller ones, or lower --query.memory", bytes >> 20)]
+    NoFreeMemory {
+        /// What the request needs beyond the pool.
+        bytes: u64,
+        /// When to come back.
+        retry_after: Duration,
+    },
     /// Some part has no final outcome; a repetition is safe.
     #[error("{cause}")]
     Unavailable {
@@ -66,7 +74,8 @@ impl WriteError {
     /// Whether the write must be repeated because this node or the leader of a shard lacks memory.
     #[must_use]
     pub fn is_overload(&self) -> bool {
-        matches!(self, Self::NoRoom { .. } | Self::Unavailable { cause: UnavailableCause::Route(RouteError::QueueFull(_)), .. })
+        matches!(self, Self::NoRoom { .. } | Self::NoFreeMemory { .. })
+            || matches!(self, Self::Unavailable { cause: UnavailableCause::Route(RouteError::QueueFull(_)), .. })
     }
 }
 

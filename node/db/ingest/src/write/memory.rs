@@ -7,30 +7,47 @@ use crate::room::{Claim, Traffic};
 use cluster::view::Workspace;
 use model::limits::REMOTE_WRITE_DECODED_BYTES_MAX;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
 
 const ROWS_BYTES_MIN: usize = 16 << 10;
 /// What one request may take on any node. It holds the largest OTLP request.
 const REQUEST_BYTES_MIN: usize = 256 << 20;
+/// How long a write that exceeds its pool waits for the process to have that much free memory.
+const FREE_MEMORY_WAIT: Duration = Duration::from_secs(3);
 
 /// The memory of a write, until all clones are dropped. Work on another thread holds a clone, because it can outlive its request.
 #[derive(Clone, Debug)]
-pub struct Reservation(Arc<Claim>);
+pub struct Reservation {
+    claim: Arc<Claim>,
+    free_memory_bytes: watch::Receiver<u64>,
+}
 
 impl Reservation {
     /// Starts without memory. A workspace over its ingestion rate waits for the others first.
     pub async fn begin(node: &IngestHandle, workspace: &Workspace, traffic: Traffic) -> Self {
         node.limits().precedence().give_way(&workspace.record.id).await;
-        Self(Arc::new(node.write_room().claim(&workspace.record.id, traffic)))
+        let claim = Arc::new(node.write_room().claim(&workspace.record.id, traffic));
+        Self { claim, free_memory_bytes: node.free_memory_bytes().subscribe() }
     }
 
     /// The claim, to which the body is charged as it arrives.
     #[must_use]
     pub fn claim(&self) -> &Claim {
-        &self.0
+        &self.claim
     }
 
+    /// Raises the claim to `bytes` in total. No setting covers what exceeds the pool, so that part must be free in the process.
     pub(crate) async fn grow_to(&self, bytes: usize) -> Result<(), WriteError> {
-        self.0.grow_to(bytes).await.map_err(|_| WriteError::NoRoom { retry_after: RETRY_AFTER })
+        let excess_bytes = self.claim.excess_bytes(bytes) as u64;
+        self.claim.grow_to(bytes).await.map_err(|_| WriteError::NoRoom { retry_after: RETRY_AFTER })?;
+        if excess_bytes == 0 {
+            return Ok(());
+        }
+        let mut free_bytes = self.free_memory_bytes.clone();
+        let is_free = async { free_bytes.wait_for(|free_bytes| *free_bytes >= excess_bytes).await.is_ok() };
+        let is_free = tokio::time::timeout(FREE_MEMORY_WAIT, Box::pin(is_free)).await == Ok(true);
+        if is_free { Ok(()) } else { Err(WriteError::NoFreeMemory { bytes: excess_bytes, retry_after: RETRY_AFTER }) }
     }
 }
 

@@ -26,8 +26,8 @@ impl Node {
     }
 
     fn room(&mut self, of: usize) -> Room {
-        let usage = |(at, memory): (usize, &SeriesMemory)| self.marks.usage(&at.to_string(), *memory, Some(1));
-        let usages: Vec<Usage> = self.workspaces.iter().enumerate().map(usage).collect();
+        let usage = |at: usize| self.marks.usage(&at.to_string(), self.workspaces[at], Some(1));
+        let usages: Vec<Usage> = (0..self.workspaces.len()).map(usage).collect();
         let pool = Pool::new(POOL, &usages);
         for (at, usage) in usages.iter().enumerate().filter(|(_, usage)| pool.has_regular_room(**usage)) {
             self.marks.set(&at.to_string(), usage.memory);

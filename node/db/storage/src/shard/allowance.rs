@@ -147,6 +147,14 @@ impl Allowance {
         self.grants.lock().local_room()
     }
 
+    /// The memory that the replica with the least room can give the shard, including what it uses.
+    #[must_use]
+    pub fn capacity_bytes(&self) -> u64 {
+        let mut grants = self.grants.lock();
+        let room = grants.room();
+        grants.measured.used.bytes().saturating_add(room.bytes.max(room.overdraft_bytes))
+    }
+
     /// Records the least room that a follower has.
     pub fn set_followers(&self, room: Room) {
         self.grants.lock().set_followers(room);
