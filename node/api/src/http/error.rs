@@ -203,7 +203,7 @@ impl RemoteWriteError {
             Self::Ingest(Refused::Rejected { .. }) => "samples",
             Self::Ingest(Refused::Forbidden { .. }) => "forbidden",
             Self::Ingest(Refused::RateLimited { .. }) => "rate",
-            Self::Body(BodyError::NoRoom) | Self::Ingest(Refused::NoRoom { .. }) => "no_room",
+            Self::Body(BodyError::NoRoom) | Self::Ingest(Refused::NoRoom { .. } | Refused::NoFreeMemory { .. }) => "no_room",
             Self::Ingest(Refused::Unavailable { .. }) => "unavailable",
         }
     }

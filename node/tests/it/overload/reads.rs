@@ -105,6 +105,12 @@ async fn c16_reads_of_all_series() {
                 "LabelValuesCardinality" => request.query(&[("label_names[]", "i"), ("limit", "500")]),
                 "ActiveSeries" => request.query(&[("selector", WIDE)]),
                 "RemoteRead" => request.body(remote_read.clone()),
+                "ShardDigest" => {
+                    // There is no digest while a write of the canary intervenes.
+                    let statuses = node.load(name, request).await;
+                    assert!(statuses.contains(&StatusCode::OK) && statuses.iter().all(|status| [200, 503].contains(&status.as_u16())));
+                    continue;
+                }
                 _ => request,
             };
             node.load_and_succeed(name, request).await;
