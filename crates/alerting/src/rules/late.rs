@@ -112,6 +112,12 @@ impl RuleState {
                 let resolved_at_ms = removed.resolved_at_ms.or(Some(timing.slot_ms));
                 *change = Change::Lifecycle { key, lifecycle: Lifecycle { fired_at_ms, resolved_at_ms, ..removed } };
             }
+            // A pending alert may have replaced a resolved one. Without a trace of it, a repetition would fire that one again.
+            if let Change::Remove { key } = *change
+                && let Some(removed) = before(key).filter(|removed| timing.may_repeat && removed.state() == AlertState::Pending)
+            {
+                *change = Change::Lifecycle { key, lifecycle: Lifecycle { resolved_at_ms: Some(timing.slot_ms), ..removed } };
+            }
             let (key, lifecycle) = match change {
                 Change::Put(alert) => (alert.key(), &mut alert.lifecycle),
                 Change::Lifecycle { key, lifecycle } => (*key, lifecycle),

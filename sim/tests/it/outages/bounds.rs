@@ -48,6 +48,13 @@ impl<'a> Bounds<'a> {
         Self { inputs: found, outages }
     }
 
+    /// From when until when the samples of the first input were on their way, if that took over a second.
+    pub(super) fn delays(&self) -> Vec<Range<i64>> {
+        let delays =
+            self.inputs.iter().take(1).flat_map(|input| times_and_arrivals(input)).map(|(time_ms, arrival_ms)| time_ms..arrival_ms);
+        delays.filter(|delay| delay.end - delay.start > 1000).collect()
+    }
+
     /// The longest steady lag of an input.
     pub(super) fn lag_ms(&self) -> i64 {
         self.inputs.iter().map(|input| input.lag_ms).max().unwrap_or(0)

@@ -124,7 +124,8 @@ impl Run {
                 continue;
             };
             let shown_until_ms = Some(bounds.deadline_ms(incident.start)).filter(|paged_ms| *paged_ms > incident.start + GRACE_MS);
-            let deadline_ms = bounds.deadline_ms(due_ms).max(shown_until_ms.map_or(0, |paged_ms| paged_ms + SHOWN_MS));
+            // Nothing is sent during a further outage.
+            let deadline_ms = bounds.deadline_ms(due_ms.max(shown_until_ms.map_or(0, |paged_ms| paged_ms + SHOWN_MS - GRACE_MS)));
             let is_followed = allowed.iter().any(|next| (next.end > due_ms || next.start > incident.end) && next.start <= deadline_ms);
             if deadline_ms < self.times.end && !is_followed && own.iter().any(|own| own.start <= incident.end && own.end > deadline_ms) {
                 fault("lost or late \"resolved\"", incident.end);
@@ -150,7 +151,8 @@ impl Run {
             fault("repeated page", self.times.start);
         }
         let [own, ideal, plain, patient] = [own, ideal, plain, patient].map(|incidents| self.show(incidents));
-        let timelines = format!("\n  cluster {own}\n  ideal   {ideal}\n  plain   {plain}\n  patient {patient}");
+        let delays = self.show(&Bounds::of(alert, &self.rules, &self.inputs, &self.outages).delays());
+        let timelines = format!("\n  cluster {own}\n  ideal   {ideal}\n  plain   {plain}\n  patient {patient}\n  delayed {delays}");
         (!faults.is_empty()).then(|| format!("{alert} (complete: {is_complete}): {}{timelines}", faults.join(", ")))
     }
 

@@ -79,10 +79,7 @@ proptest! {
         play(&mut state, &rule, &condition, |slot_ms| slot_ms);
         let before = state.clone();
         let states = play(&mut state, &rule, &condition, |_| 10_000_000);
-        // A pending alert that ends leaves no trace, not even of the resolved alert that it has replaced.
-        if !before.is_empty() {
-            prop_assert!(states.iter().all(|state| *state == before.state()));
-            prop_assert_eq!(state, before);
-        }
+        prop_assert!(states.iter().all(|state| *state == before.state()));
+        prop_assert_eq!(state, before);
     }
 }

@@ -112,6 +112,7 @@ impl Driver {
     /// Runs until the group has been removed.
     pub(super) async fn run(mut self) {
         self.await_import().await;
+        self.await_upgrade().await;
         let mut backoff = BACKOFF.first();
         loop {
             let Order { revision, assignment } = self.orders.borrow_and_update().clone();

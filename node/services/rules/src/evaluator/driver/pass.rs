@@ -211,6 +211,7 @@ impl Driver {
                 if !std::mem::replace(&mut is_linked, true) {
                     edits.push(Edit::Link { rule, generator_url: self.generator_url(&compiled.expr.to_string()) });
                 }
+                tracing::trace!(group = self.id.name, rule, ?timing, ?change, "an alert changes");
                 edits.push(Edit::Alert { rule, change });
             }
         }

@@ -14,10 +14,12 @@ use rule_definitions::definition::Group;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 
 const POLL: Duration = Duration::from_secs(1);
 /// The least pause between two plans of a group that waits for other groups.
 const POLL_MIN: Duration = Duration::from_millis(50);
+const UPGRADE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// A failover or an impaired node delays a slot by at most this much.
 const FAILOVER_MS_MAX: i64 = 15_000;
 
@@ -97,6 +99,20 @@ impl Driver {
     /// Whether all nodes can store how far rules are, and keep late alerts firing.
     pub(super) fn is_upgraded(&self) -> bool {
         self.node.metadata.view().get().level >= LEVEL_WAITING_ALERTS
+    }
+
+    /// Waits briefly for the feature level if this node was the last to be upgraded. Below it, a replay can lose a short incident.
+    pub(super) async fn await_upgrade(&self) {
+        let own_level = self.node.local.config().node.reported_level.unwrap_or(meta::LEVEL);
+        let is_imminent = || {
+            let meta = self.node.metadata.view().get();
+            let others = meta.stores.iter().filter(|(store, _)| **store != self.node.local.store_id().0);
+            others.map(|(_, record)| record.report.level).chain([own_level]).all(|level| level >= LEVEL_WAITING_ALERTS)
+        };
+        let deadline = Instant::now() + UPGRADE_WAIT_MAX;
+        while !self.is_upgraded() && is_imminent() && Instant::now() < deadline {
+            tokio::time::sleep(POLL_MIN).await;
+        }
     }
 
     /// Returns the edits that store `cursors`.
