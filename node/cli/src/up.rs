@@ -10,6 +10,7 @@ mod node;
 mod plan;
 mod sources;
 mod tls;
+mod vacancy;
 
 use std::fmt;
 use std::io::Write;
@@ -24,6 +25,7 @@ use tokio::task::JoinSet;
 pub use child::{SuperviseError, die_with_supervisor};
 pub use load::LoadArgs;
 pub use plan::PlanError;
+pub use vacancy::OccupiedError;
 
 use crate::args::UpArgs;
 use crate::ctl::{CertsError, CtlError};
@@ -47,6 +49,9 @@ pub enum UpError {
     /// The cluster cannot be run as asked.
     #[error(transparent)]
     Plan(#[from] PlanError),
+    /// Another process has one of its ports or directories.
+    #[error(transparent)]
+    Occupied(#[from] OccupiedError),
     /// Its certificates cannot be made.
     #[error(transparent)]
     Certs(#[from] CertsError),
@@ -81,6 +86,7 @@ pub fn run(args: &UpArgs) -> Result<ExitCode, UpError> {
         say(format_args!("configuration is valid for {} nodes", nodes.len()));
         return Ok(ExitCode::SUCCESS);
     }
+    vacancy::wait(&nodes)?;
     if args.tls {
         tls::make(args, &mut nodes)?;
     }

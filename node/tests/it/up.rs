@@ -93,3 +93,24 @@ fn bad_configuration_is_told_whole_before_anything_starts() {
     assert!(text.contains("flag --query.timeout") && text.contains("flag --storage.memory"), "{text}");
     assert!(!data.exists());
 }
+
+#[test]
+fn no_node_starts_if_another_cluster_has_a_port_or_a_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    let up = Up::ready(1, &dir, &[]);
+    let taken_port: u16 = up.urls()[0].rsplit(':').next().unwrap().parse().unwrap();
+    let start = |port: u16, data: &std::path::Path| {
+        let mut command = flotilla();
+        command.args(["up", "--nodes=1", &format!("--http-port={port}"), "--data"]).arg(data);
+        command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+    };
+    let others = [
+        (start(taken_port, &dir.path().join("other")), format!("cannot listen on 127.0.0.1:{taken_port}")),
+        (start(free_ports(2), &dir.path().join("data")), "another process is running on".to_owned()),
+    ];
+    for (other, cause) in others {
+        let output = other.wait_with_output().unwrap();
+        assert!(!output.status.success() && output.stdout.is_empty(), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(&cause), "{output:?}");
+    }
+}
