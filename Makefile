@@ -56,17 +56,22 @@ demo: ## Monitor this machine in the cluster of `make run`, with a dashboard, an
 	  --downloads "$(PEERS)/demo" $(DEMO_FLAGS)
 
 test: install ## Run the quick tests; TESTS= selects tests by parts of their names, and SERVICE= those of one service
-	@scripts/run_tests.py --names="$(TESTS)" --service="$(SERVICE)" $(TEST_FLAGS)
+	@scripts/run_tests.py --parts="$(PART)" --names="$(TESTS)" --service="$(SERVICE)" $(TEST_FLAGS)
 
 test-gate: install ## Run the tests that .ci/run adds to the quick ones; PART= selects stages
 	@scripts/run_tests.py --tier=gate --parts="$(PART)" --names="$(TESTS)" $(TEST_FLAGS)
 
 # An optimized binary is rebuilt first, because an outdated one would pass for a change that it lacks.
 OPTIMIZED := $(if $(FLOTILLA_BINARY),,$(wildcard $(RELEASE)/flotilla))
+DEEP_RUN = scripts/run_tests.py --tier=deep --parts="$(PART)" --names="$(TESTS)" $(if $(SEED),--seed="$(SEED)") \
+  $(if $(SEEDS),--seeds="$(SEEDS)") $(TEST_FLAGS)
 
-test-deep: install $(if $(OPTIMIZED),build) ## Run what .ci/run leaves out, with fresh seeds; PART= selects parts, SEEDS= the number of seeds, SEED= the first
-	@$(if $(OPTIMIZED),FLOTILLA_BINARY="$(OPTIMIZED)") scripts/run_tests.py --tier=deep --parts="$(PART)" --names="$(TESTS)" \
-	  $(if $(SEED),--seed=$(SEED)) $(if $(SEEDS),--seeds=$(SEEDS)) $(TEST_FLAGS)
+test-deep: install ## Run what .ci/run leaves out, with fresh seeds; PART= selects parts, SEEDS= the number of seeds, SEED= the first
+ifneq ($(OPTIMIZED),)
+	@$(DEEP_RUN) --check-arguments
+	@$(MAKE) --no-print-directory build
+endif
+	@$(if $(OPTIMIZED),FLOTILLA_BINARY="$(OPTIMIZED)") $(DEEP_RUN)
 
 test-all: install ## Also run the other process tests, real clients, browsers, jepsen and the simulation; with FLOTILLA_CONFORMANCE=DIR also the conformance tests
 	@scripts/run_tests.py --tier=all --names="$(TESTS)" $(TEST_FLAGS)

@@ -10,6 +10,7 @@ Other arguments go to `cargo nextest run`.
 """
 
 import argparse
+import os
 import random
 import shlex
 import sys
@@ -54,6 +55,7 @@ def parse_arguments() -> tuple[argparse.Namespace, list[str]]:
     parser.add_argument("--seed", type=positive, default=random.randrange(10**6, 10**9), help="the first seed of the deep run")
     parser.add_argument("--seeds", type=positive, help="the number of seeds of each test in the deep run")
     parser.add_argument("--list", action="store_true", help="print the tests and commands of the gate or the deep run, and run none")
+    parser.add_argument("--check-arguments", action="store_true", help="check the other arguments, and build and run nothing")
     parser.add_argument("--no-skips", action="store_true", help="count a test that lacks anything but the conformance data as failed")
     arguments, nextest_flags = parser.parse_known_args()
     if arguments.tier not in ("gate", "deep") and (arguments.list or arguments.parts):
@@ -110,7 +112,11 @@ def main(folder: Path) -> None:
     tiers = Tiers((ROOT / RULES).read_text(encoding="utf-8"))
     known = tiers.gate if tier == "gate" else tiers.deep
     if unknown := [name for name in arguments.parts if name not in known]:
-        sys.exit(f"there is no part {unknown[0]}; the parts are {', '.join(known)}")
+        sys.exit(f"there is no part {unknown[0]}; give some of these, separated by spaces: {' '.join(known)}")
+    if arguments.check_arguments:
+        return
+    if (binary := os.environ.get("FLOTILLA_BINARY")) and not os.access(binary, os.X_OK):
+        sys.exit(f"FLOTILLA_BINARY is no program: {binary}")
     catalog.check_untested_crates()
     needs_workspace = tier in ("gate", "deep", "all")
     service = [f"--test={arguments.service}"] if arguments.service else []

@@ -22,7 +22,7 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -63,12 +63,13 @@ def cluster(binary: str, folder: Path, ports: range, flags: list[str]) -> Iterat
         deadline = time.monotonic() + READY_TIMEOUT_SECONDS
         for port in ports:
             while not is_ready(port):
-                if time.monotonic() > deadline:
+                if time.monotonic() > deadline or up.poll() is not None:
                     sys.exit(f"{log_path.read_text()[-2000:]}\nthe node on port {port} did not get ready")
                 time.sleep(0.2)
         yield
     finally:
-        os.killpg(up.pid, signal.SIGKILL)
+        with suppress(ProcessLookupError):
+            os.killpg(up.pid, signal.SIGKILL)
         up.wait(60)
 
 
@@ -150,10 +151,13 @@ def check(binary: str, release: Path) -> tuple[list[str], int]:
 
 
 def main() -> None:
-    if len(sys.argv) < 2:
+    if len(sys.argv) < 2 or sys.argv[1].startswith("-"):
         sys.exit(__doc__)
     binary = os.path.abspath(sys.argv[1])
     releases = [Path(name) for name in sys.argv[2:]] or sorted(path.parent for path in Path(__file__).parent.glob("*/recorded.json"))
+    for needed in [Path(binary), *(release / "recorded.json" for release in releases)]:
+        if not needed.is_file():
+            sys.exit(f"there is no file {needed}")
     results = [check(binary, release) for release in releases]
     differences = [difference for found, _ in results for difference in found]
     for difference in differences[:30]:
