@@ -159,7 +159,11 @@ def namespace_costs(server: Server, today: int, args: argparse.Namespace) -> Fig
 def expire(server: Server, args: argparse.Namespace) -> Figures:
     api = server.spec["api"]
     retention = json.dumps({"retentionPeriodInDays": RETENTION_DAYS}).encode()
-    call(api.removesuffix("/api/v1") + "/workspaces/default/configuration", retention, "PATCH")
+    workspace = api.removesuffix("/api/v1") + "/workspaces/default"
+    call(f"{workspace}/configuration", retention, "PATCH")
+    # Version 0.4.0 has no such route, and removes the samples at once.
+    with contextlib.suppress(BenchmarkError):
+        call(f"{workspace}/{json.loads(call(f'{workspace}/undo'))['data']['removals'][0]['path']}", None, "DELETE")
     time.sleep(args.expire_seconds)
     images = json.loads(call(f"{api}/label/image/values"))["data"]
     return {"days left": len(images) / min(args.pods, IMAGES), "disk after expiry MiB": server.disk_bytes() / 2**20}

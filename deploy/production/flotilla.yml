@@ -40,6 +40,8 @@ backup:
   credentials_file: /etc/flotilla/aws
   interval: 6h
   keep: 28
+  # The last backup before a workspace, or most of its samples, was deleted.
+  keep_deleted: 30d
 
 emergency:
   webhook_url: https://pager.example/flotilla

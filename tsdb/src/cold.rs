@@ -9,7 +9,7 @@ pub use thaw::ThawBuilder;
 
 use crate::chunk::Samples;
 use crate::shard::DayVersion;
-use crate::state::Tombstones;
+use crate::state::{Tombstone, Tombstones};
 use crate::store::{Day, StoredPage};
 use model::time::format_time;
 use model::{Labels, Timestamp};
@@ -146,6 +146,18 @@ impl ColdDeletes {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.tombstones.is_empty()
+    }
+
+    /// Leaves out the deletes that can still be undone. A thaw keeps their samples, and the shard goes on hiding them.
+    #[must_use]
+    pub fn without_pending(self) -> Self {
+        Self { tombstones: self.tombstones.only(Tombstone::is_final), ..self }
+    }
+
+    /// Whether one of the deletes can still be undone.
+    #[must_use]
+    pub fn has_pending(&self) -> bool {
+        self.tombstones.iter().any(Tombstone::is_pending)
     }
 
     /// Removes the deleted samples of a series that was read from the object.

@@ -16,6 +16,7 @@
 //! DropDay:       time i64 | before_ms i64
 //! DropDayEarly:  time i64 | before_ms i64
 //! Delete:        known_revision u64 | first_ms i64 | last_ms i64 | sets n, matchers*
+//! UndoableDelete, Settle: see `undo`
 //! DayDigest:     day u16 | at_index u64 | digest u64
 //! SetBudgets:    see `budgets`
 //! EnableVersion: version u8
@@ -49,6 +50,7 @@ mod origin;
 mod rejected;
 #[cfg(test)]
 mod tests;
+mod undo;
 pub(crate) mod values;
 mod version;
 
@@ -67,6 +69,7 @@ pub use ha::{inherit_elections, set_ha_keep_unmatched};
 pub(crate) use origin::LeftOut;
 pub use origin::{Origin, Twin};
 pub(crate) use rejected::RejectedRows;
+pub use undo::{Settlement, settle, undoable_delete};
 pub use version::{RulesVersion, enable_version, set_ha_failover_timeout};
 pub(crate) use version::{put_optional_ms, read_optional_ms};
 
@@ -118,6 +121,8 @@ enum Kind {
     ThawEnd = 35,
     ColdRemoved = 36,
     ColdExpire = 37,
+    UndoableDelete = 38,
+    Settle = 39,
 }
 
 /// Why an entry cannot be applied by this binary.
@@ -228,6 +233,8 @@ pub(crate) enum Entry<'a> {
     Forward(ForwardEntry),
     Cold { time_ms: Option<Timestamp>, entry: ColdEntry<'a> },
     Delete(Delete),
+    UndoableDelete { removal: u64, delete: Delete },
+    Settle(Settlement),
     DayDigest(DayDigest),
     SetBudgets(Budgets),
     EnableVersion(RulesVersion),
@@ -316,6 +323,8 @@ impl<'a> Entry<'a> {
             k if k == Kind::ForgetSeries as u8 => Self::ForgetSeries(ForgetSeries::read(&mut r)?),
             k if k == Kind::Forward as u8 => Self::Forward(ForwardEntry::read(&mut r)?),
             k if k == Kind::Delete as u8 => Self::Delete(delete::read_delete(&mut r)?),
+            k if k == Kind::UndoableDelete as u8 => Self::UndoableDelete { removal: r.varint()?, delete: delete::read_delete(&mut r)? },
+            k if k == Kind::Settle as u8 => Self::Settle(Settlement::read(&mut r)?),
             k if k == Kind::SetBudgets as u8 => Self::SetBudgets(read_budgets(&mut r)?),
             k if k == Kind::EnableVersion as u8 => Self::EnableVersion(RulesVersion::read(&mut r)?),
             k if k == Kind::SetHaFailoverTimeout as u8 => Self::SetHaFailoverTimeout { timeout_ms: read_optional_ms(&mut r)? },
@@ -551,7 +560,7 @@ pub fn forward(entry: &ForwardEntry) -> Bytes {
 /// That includes forwarding, which must send a backlog before the retention can be lowered.
 #[must_use]
 pub fn frees_space(payload: &[u8]) -> bool {
-    let kinds = [Kind::SetLimits, Kind::DropDay, Kind::DropDayEarly, Kind::Tick, Kind::ForgetSeries, Kind::Forward];
+    let kinds = [Kind::SetLimits, Kind::DropDay, Kind::DropDayEarly, Kind::Tick, Kind::ForgetSeries, Kind::Forward, Kind::Settle];
     let cold = [Kind::ColdBegin, Kind::ColdAbandon, Kind::DayCold, Kind::ColdAdvance, Kind::ColdRemoved];
     kinds.into_iter().chain(cold).any(|kind| payload.starts_with(&[FORMAT, kind as u8]))
 }

@@ -1,4 +1,4 @@
-//! One series from many chunks: one point a timestamp, the lowest log index wins.
+//! One series from many chunks: one point a timestamp, the lowest [rank](Deleted::rank) wins.
 
 use crate::chunk::Samples;
 use crate::record::{Record, Value};
@@ -13,10 +13,10 @@ pub(crate) struct Runs {
     pub(crate) samples: Samples,
     /// `starts[i]` belongs to `samples.ts[i]`; empty if no start is known.
     pub(crate) starts: Vec<Timestamp>,
-    /// (first float, first record, log index) of each run of samples.
-    runs: Vec<(usize, usize, u64)>,
-    /// (timestamp, log index, bits), for series of floats whose runs overlap.
-    points: Vec<(Timestamp, u64, u64)>,
+    /// (first float, first record, rank) of each run of samples.
+    runs: Vec<(usize, usize, i64)>,
+    /// (timestamp, rank, bits), for series of floats whose runs overlap.
+    points: Vec<(Timestamp, i64, u64)>,
     /// Whether a float that was added may not follow the one before it.
     is_tangled: bool,
 }
@@ -44,7 +44,7 @@ impl Runs {
     /// As [`Runs::add`], of floats of which nothing is deleted and whose times are known to grow.
     pub(crate) fn add_page<E>(&mut self, log_index: u64, decode: impl FnOnce(&mut Samples) -> Result<(), E>) -> Result<(), E> {
         let (floats, records) = (self.samples.ts.len(), self.samples.records.len());
-        self.runs.push((floats, records, log_index));
+        self.runs.push((floats, records, log_index.cast_signed()));
         decode(&mut self.samples)?;
         let before = floats.checked_sub(1).and_then(|last| self.samples.ts.get(last));
         self.is_tangled |= before.zip(self.samples.ts.get(floats)).is_some_and(|(before, first)| before >= first);
@@ -53,7 +53,7 @@ impl Runs {
 
     /// Appends the values that `decode` adds to the times that are there.
     pub(crate) fn add_values<T, E>(&mut self, log_index: u64, decode: impl FnOnce(&mut Vec<f64>) -> Result<T, E>) -> Result<T, E> {
-        self.runs.push((self.samples.values.len(), self.samples.records.len(), log_index));
+        self.runs.push((self.samples.values.len(), self.samples.records.len(), log_index.cast_signed()));
         decode(&mut self.samples.values)
     }
 
@@ -70,7 +70,7 @@ impl Runs {
         decode: impl FnOnce(&mut Samples) -> Result<(), E>,
     ) -> Result<Option<Timestamp>, E> {
         let (floats, records) = (self.samples.ts.len(), self.samples.records.len());
-        self.runs.push((floats, records, log_index));
+        self.runs.push((floats, records, deleted.rank(log_index)));
         decode(&mut self.samples)?;
         let added = &self.samples.ts[floats.saturating_sub(1)..];
         // Nearly all are in order: looking at all of them takes no branches.
@@ -99,22 +99,22 @@ impl Runs {
         !self.is_tangled && self.is_plain()
     }
 
-    /// (floats, records, log index) of each run.
-    fn bounded(&self) -> impl Iterator<Item = (Range<usize>, Range<usize>, u64)> + '_ {
+    /// (floats, records, rank) of each run.
+    fn bounded(&self) -> impl Iterator<Item = (Range<usize>, Range<usize>, i64)> + '_ {
         let all = (self.samples.ts.len(), self.samples.records.len(), 0);
         let ends = self.runs.iter().skip(1).copied().chain([all]);
         self.runs.iter().zip(ends).map(|(from, to)| (from.0..to.0, from.1..to.1, from.2))
     }
 
-    /// Sorts by time and keeps the first written of equal times.
+    /// Sorts by time and keeps the lowest rank of equal times.
     fn untangle(&mut self) {
         let mut points = std::mem::take(&mut self.points);
         points.clear();
-        for (floats, _, log_index) in self.bounded() {
+        for (floats, _, rank) in self.bounded() {
             let samples = self.samples.ts[floats.clone()].iter().zip(&self.samples.values[floats]);
-            points.extend(samples.map(|(t, v)| (*t, log_index, v.to_bits())));
+            points.extend(samples.map(|(t, v)| (*t, rank, v.to_bits())));
         }
-        points.sort_unstable_by_key(|(t, log_index, _)| (*t, *log_index));
+        points.sort_unstable_by_key(|(t, rank, _)| (*t, *rank));
         points.dedup_by_key(|(t, ..)| *t);
         self.samples.clear();
         self.samples.ts.extend(points.iter().map(|(t, ..)| *t));
@@ -129,13 +129,13 @@ impl Runs {
         if has_only_histograms && records.is_sorted_by(|a, b| a.timestamp_ms < b.timestamp_ms) {
             return;
         }
-        let mut all: Vec<(u64, Record)> = Vec::with_capacity(self.len());
-        for (floats, records, log_index) in self.bounded() {
+        let mut all: Vec<(i64, Record)> = Vec::with_capacity(self.len());
+        for (floats, records, rank) in self.bounded() {
             let samples = self.samples.ts[floats.clone()].iter().zip(&self.samples.values[floats]);
-            all.extend(samples.map(|(t, v)| (log_index, Record::float(Sample { timestamp_ms: *t, value: *v }))));
-            all.extend(self.samples.records[records].iter().map(|record| (log_index, record.clone())));
+            all.extend(samples.map(|(t, v)| (rank, Record::float(Sample { timestamp_ms: *t, value: *v }))));
+            all.extend(self.samples.records[records].iter().map(|record| (rank, record.clone())));
         }
-        all.sort_by_key(|(log_index, record)| (record.timestamp_ms, *log_index));
+        all.sort_by_key(|(rank, record)| (record.timestamp_ms, *rank));
         all.dedup_by_key(|(_, record)| record.timestamp_ms);
         self.samples.clear();
         let has_starts = all.iter().any(|(_, record)| record.start_ms != 0 && matches!(record.value, Value::Float(_)));

@@ -37,6 +37,7 @@ mod stored;
 #[cfg(test)]
 mod tests;
 mod told;
+mod undo;
 mod unmatched;
 mod volume;
 mod write;
@@ -46,6 +47,7 @@ pub use active::{BudgetUse, HOT_METRICS_MAX, ShardUsage};
 pub use apply::ApplyError;
 pub use changes::Changes;
 pub use checkpoint::CheckpointReason;
+pub use cold::ExpiryDelay;
 pub use continuing::RowsByShard;
 pub use damage::drop_damaged_file;
 pub use delete::TOMBSTONES_MAX;
@@ -121,6 +123,8 @@ pub struct Shard {
     durable_cold: Mutex<Cold>,
     /// The last entry whose deletes [`Shard::clean_tombstones`] was asked to carry out.
     cleaned_until: AtomicU64,
+    /// The last entry since the start that has made expired days visible again.
+    revealed_index: AtomicU64,
     /// See [`Shard::limit_metadata`].
     metadata_bytes_max: AtomicU64,
     /// Entry time of the last `EvictIdle`, for the leader that proposes the next.
@@ -212,6 +216,7 @@ impl Shard {
             cleanup: Mutex::default(),
             durable_cold: Mutex::default(),
             cleaned_until: AtomicU64::new(0),
+            revealed_index: AtomicU64::new(0),
             metadata_bytes_max: AtomicU64::new(u64::MAX),
             last_evict_ms: AtomicI64::new(0),
             last_evict_newest_ms: AtomicI64::new(0),

@@ -32,7 +32,7 @@ pub(crate) use map::{ShardMap, covering, is_newer_than, is_on, places, shard_of}
 pub(crate) use meter::{Active, Meter};
 pub(crate) use pages::{PAGE_BYTES, PageWriter, Restored, read_page};
 pub(crate) use ring::BatchRing;
-pub(crate) use tombstones::{Deleted, Tombstone, Tombstones};
+pub(crate) use tombstones::{Deleted, Tombstone, Tombstones, Undoable};
 
 use crate::entry::{Limits, PartKey, RulesVersion};
 use crate::forward::{self, Forwarding};
@@ -93,6 +93,8 @@ pub(crate) struct Replicated {
     pub(crate) cold: Cold,
     /// Everything before was dropped; the beginning of a day, 0 if nothing ever was.
     pub(crate) dropped_before_ms: Timestamp,
+    /// The highest `dropped_before_ms` that a raised retention has lowered again. Only imports may write earlier samples.
+    pub(crate) once_dropped_before_ms: Timestamp,
     /// Deletes that parts may still hold something of. Which are gone already differs between replicas: it changes no answer.
     pub(crate) tombstones: Tombstones,
     /// Series that `ForgetSeries` entries named and of which this replica may still hold something. Which are gone already differs between
@@ -169,7 +171,7 @@ impl Replicated {
             version: self.rules_version,
             now_ms: self.time_ms,
             limits: &self.limits,
-            dropped_before_ms: self.dropped_before_ms,
+            dropped_before_ms: self.known_from_ms(),
             ahead_until_ms: self.ahead_until_ms,
         }
     }
@@ -222,6 +224,12 @@ impl Replicated {
         if let Some((first_ms, last_ms)) = unversioned {
             self.version_days(first_ms, last_ms, index);
         }
+    }
+
+    /// Replicas need not agree on a newest sample before this time, because retention has dropped its day.
+    #[inline]
+    pub(crate) fn known_from_ms(&self) -> Timestamp {
+        self.dropped_before_ms.max(self.once_dropped_before_ms)
     }
 
     /// Retention has dropped or hidden the samples before this time.

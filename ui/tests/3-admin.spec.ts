@@ -167,3 +167,22 @@ test("a label policy hides the pages that concern all series", async ({ page, cl
   await expect(page.getByRole("navigation").getByRole("link")).toHaveText(["Home", "Query", "Explain"]);
   await expect(page.getByRole("combobox", { name: "Workspace" }).getByRole("option")).toHaveText(["default"]);
 });
+
+test("a lowered retention is undone, and replaced rules are reverted", async ({ page, cluster, open }) => {
+  const { workspaceId } = (await (await cluster.send("workspaces", {})).json()) as { workspaceId: string };
+  const base = `workspaces/${workspaceId}`;
+  await cluster.send(`${base}/configuration`, { retentionPeriodInDays: 3 }, "PATCH");
+  for (const name of ["<b>db</b>", "web"]) await cluster.send(`${base}/config/v1/rules/alerts`, `groups: [{name: '${name}'}]`, "PUT");
+  await open("workspaces", { workspace: workspaceId });
+  const removals = page.getByRole("region", { name: "Removed samples" });
+  await expect(removals).toContainText("retention lowered from 150d to 3d");
+  await press(page, "Undo");
+  await confirm(page, "Undo");
+  await expect(removals.getByRole("cell", { name: "undone", exact: true })).toBeVisible();
+
+  await press(page, "Revert");
+  await expect(page.getByRole("dialog")).toContainText("+groups: [{name: '<b>db</b>'}]");
+  await confirm(page, "Revert");
+  expect(await (await cluster.send(`${base}/config/v1/rules/alerts`)).text()).toContain("<b>db</b>");
+  await cluster.send(base, undefined, "DELETE");
+});

@@ -58,7 +58,7 @@ fn substitute(out: &Path) -> PathBuf {
 /// The flags of every node of a run whose files are in `out`.
 #[must_use]
 pub fn flags(out: &Path) -> Vec<String> {
-    let times = ["--cold.after=1d", "--cold.settle=2s", "--cold.delete-after=4s"].map(str::to_string);
+    let times = ["--cold.after=1d", "--cold.settle=2s", "--cold.delete-after=4s", "--storage.undo-window=4s"].map(str::to_string);
     times.into_iter().chain([format!("--cold.url=file://{}", folder(out).display())]).collect()
 }
 

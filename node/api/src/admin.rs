@@ -20,3 +20,5 @@ pub(crate) mod reload_api;
 mod restore_api;
 pub mod retention_api;
 mod rule_lists;
+pub(crate) mod undo_api;
+pub(crate) mod versions_api;

@@ -14,10 +14,6 @@ use serde_json::json;
 use std::sync::OnceLock;
 use tokio::sync::{Notify, mpsc, oneshot};
 
-/// Marks a remote read that gets no external labels. No client can set it.
-#[derive(Clone, Copy, Debug)]
-pub struct StoredLabelsOnly;
-
 /// Takes the name of a snapshot, or the reason for its failure.
 pub type SnapshotReply = oneshot::Sender<Result<String, ApiError>>;
 

@@ -22,6 +22,7 @@ mod recovery;
 mod ruler;
 mod sign_in;
 mod ui;
+mod undo;
 
 pub use debug::DebugEndpoint;
 pub use endpoint::{
@@ -32,6 +33,7 @@ pub use forwarding::ForwardingEndpoint;
 pub use grants::GrantEndpoint;
 pub use operation::Operation;
 pub use pages::PageEndpoint;
+pub use undo::UndoEndpoint;
 
 use auth::Action;
 use axum::routing::MethodFilter;
@@ -303,6 +305,7 @@ pub fn all() -> impl Iterator<Item = &'static Route> {
         .chain(&cold::ROUTES)
         .chain(CONTROL_PLANE.iter())
         .chain(alertmanager::all())
+        .chain(&undo::ROUTES)
         .chain(&pages::ROUTES)
         .chain(&ui::ROUTES)
         .chain(&sign_in::ROUTES)

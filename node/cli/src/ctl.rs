@@ -26,7 +26,9 @@ mod session;
 mod show;
 mod silence;
 pub mod targets;
+mod undo;
 mod versioned;
+mod versions;
 mod wait;
 mod windows;
 mod workspace;
@@ -46,6 +48,8 @@ pub use query::QueryArgs;
 pub use recover::{RecoverArgs, RecoverData, RecoverDataError};
 pub use retention::RetentionArgs;
 pub use silence::SilenceArgs;
+pub use undo::UndoArgs;
+pub use versions::VersionsArgs;
 pub use wait::{Condition, WaitArgs};
 pub use workspace::WorkspaceCommand;
 
@@ -147,7 +151,9 @@ pub fn run(args: &CtlArgs, recover_data: RecoverData) -> Result<String, CtlError
         CtlCommand::Cost(command) => return runtime.block_on(cost::run(args, command)),
         CtlCommand::Dashboards(command) => return runtime.block_on(cost::dashboards::run(args, command)),
         CtlCommand::Alerts(command) => return runtime.block_on(alerts::run(args, command)),
-        CtlCommand::Alertmanager(command) => return runtime.block_on(alertmanager::run(args, command)),
+        CtlCommand::Alertmanager(command) => return runtime.block_on(versions::reporting_removed(args, alertmanager::run(args, command))),
+        CtlCommand::Undo(command) => return runtime.block_on(undo::run(args, command)),
+        CtlCommand::Versions(command) => return runtime.block_on(versions::run(args, command)),
         _ => {}
     }
     let data = match &args.command {
@@ -155,7 +161,7 @@ pub fn run(args: &CtlArgs, recover_data: RecoverData) -> Result<String, CtlError
         CtlCommand::Kubernetes(command) => runtime.block_on(kubernetes::run(args, command)),
         CtlCommand::Workspace { command: Some(command), .. } => runtime.block_on(workspace::run(args, command)),
         CtlCommand::Wait(command) => runtime.block_on(wait::run(args, command)),
-        _ => runtime.block_on(ask(args, &confirmed)),
+        _ => runtime.block_on(versions::reporting_removed(args, ask(args, &confirmed))),
     }?;
     if args.json { Ok(data.to_string()) } else { show::show(&args.command, &data) }
 }
@@ -293,6 +299,8 @@ fn request(command: &CtlCommand) -> (Method, String, Vec<(&'static str, String)>
         | CtlCommand::Limits { .. }
         | CtlCommand::Windows { .. }
         | CtlCommand::Retention(_)
+        | CtlCommand::Undo(_)
+        | CtlCommand::Versions(_)
         | CtlCommand::IngestRules(_)
         | CtlCommand::BlockedQueries(_)
         | CtlCommand::Otlp(_)

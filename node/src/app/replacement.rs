@@ -27,6 +27,7 @@ pub(super) async fn run(node: Arc<ApiHandle>, shared: Shared, replacement: Repla
     tokio::join!(
         Box::pin(snapshot::serve(&node, &shared, &replacement.tsdb_path)),
         Box::pin(size_limit::run(&node, &replacement)),
+        Box::pin(history::report_retention_after_upgrade(&node, &replacement)),
         watch_directory(&node, &replacement)
     );
 }

@@ -44,6 +44,7 @@ async fn three_nodes_cool_days_and_carry_out_deletes_imports_and_retention() {
     site.check().await;
 
     site.configure(json!({"retentionPeriodInDays": 6})).await;
+    site.ctl(&format!("undo {} --purge", site.ctl("undo").unwrap()["removals"][0]["id"])).unwrap();
     let kept_from_ms = site.today_ms - 6 * DAY_MS;
     site.expected.values_mut().for_each(|samples| samples.retain(|t, _| *t >= kept_from_ms));
     let status = site.await_cold(4).await;

@@ -92,4 +92,11 @@ async fn a_person_sees_the_loss_and_decides_and_a_script_is_not_asked() {
     assert_declined(url, &["recover", "--accept-loss"], &["cannot be undone"]);
     assert_eq!(ctl(url, &["backup", "list"]).unwrap()[0]["id"], backup["backup"]);
     assert_eq!(ctl(url, &["rules", "list"]).unwrap()["groups"][0]["name"], "g");
+    assert_declined(url, &["undo", "1", "--purge"], &["no longer be undone", "retention rule of 10d"]);
+
+    let (is_success, shown) = typed(url, &["rules", "load", &file("main.yml", "groups: [{name: web, rules: []}]")], "");
+    assert!(is_success && shown.contains("has removed groups from rules \"main\": g"), "{shown}");
+    let revert: Vec<&str> = shown.split("flotilla ctl ").nth(1).unwrap().lines().next().unwrap().split_whitespace().collect();
+    ctl(url, &revert).unwrap();
+    assert_eq!(ctl(url, &["rules", "list"]).unwrap()["groups"][0]["name"], "g");
 }

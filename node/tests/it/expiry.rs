@@ -54,6 +54,8 @@ async fn c12_a_lower_retention_frees_the_samples_indexes_and_series_on_full_disk
     let limit = (20 * SERIES_PER_DAY * 512).cast_unsigned();
     assert!(before > 6 * limit, "{before} bytes");
     eventually_async("the expired days leave all disks", || async { (stored() < limit).then_some(()) }).await;
+    assert!(caller.data("/workspaces/default/undo").await["removals"][0]["cause"].to_string().contains("--storage.min-free"));
+    assert!(caller.data("/cluster/status").await["notes"].to_string().contains("became final early"));
     for node in 0..3 {
         let count = caller.result(node, "count(last_over_time(m[40d]))", t).await;
         assert_eq!(count[0]["value"][1], SERIES_PER_DAY.to_string());

@@ -56,7 +56,8 @@ async fn damage_that_a_query_meets_is_repaired_long_before_the_scrubber_would_co
 
 async fn damage_is_repaired(scrub_period: &str) {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::ready(3, &dir, &["--web.enable-admin-api=true", scrub_period, "--self-metrics.interval=0s"]);
+    let flags = ["--web.enable-admin-api=true", scrub_period, "--self-metrics.interval=0s"];
+    let mut up = Up::ready(3, &dir, &flags);
     let caller = Caller::new(&up);
     let t = now_ms() / 1000 * 1000;
     let samples: Vec<(i64, f64)> = (0..SAMPLES).map(|i| (t - (SAMPLES - i) * 10_000, 1.0)).collect();
@@ -67,6 +68,9 @@ async fn damage_is_repaired(scrub_period: &str) {
     let url = format!("{}/api/v1/admin/tsdb/delete_series", caller.urls[0]);
     let deleted = caller.client.post(url).form(&[("match[]", "gone")]).send().await.unwrap();
     assert_eq!(deleted.status(), StatusCode::NO_CONTENT);
+    // The delete stays pending for a day, but a repair waits no longer than this window.
+    assert_eq!(up.stop().code(), Some(0));
+    let mut up = Up::ready(3, &dir, &[&flags[..], &["--storage.undo-window=1s"]].concat());
     // A database that runs removes files meanwhile.
     let damaged = up.kill_and(2, || damage_samples(&up.data.join("node-2/chunkdb/rocks"), t));
     assert!(!damaged.is_empty(), "samples are on the disk");

@@ -97,6 +97,7 @@ mod support;
 mod tls;
 mod transfer;
 mod tsdb_status;
+mod undo;
 mod up;
 mod usage;
 mod user_files;

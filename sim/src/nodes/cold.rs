@@ -26,12 +26,13 @@ const REST_MAX: Duration = Duration::from_secs(90);
 const ROUND: Duration = Duration::from_millis(250);
 
 /// The flags of every node. The folder is never opened, because the nodes' stores are intercepted.
-pub(super) fn flags() -> [String; 4] {
+pub(super) fn flags() -> [String; 5] {
     [
         "--cold.url=file:///nonexistent/simulated".to_owned(),
         "--cold.after=1d".to_owned(),
         "--cold.settle=1s".to_owned(),
         format!("--cold.delete-after={GRACE_MS}ms"),
+        "--storage.undo-window=5s".to_owned(),
     ]
 }
 

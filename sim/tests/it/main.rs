@@ -30,4 +30,5 @@ mod steps;
 mod stops;
 mod succession;
 mod support;
+mod undo;
 mod workspaces;

@@ -49,8 +49,11 @@ pub fn day_digest(digest: DayDigest) -> Bytes {
 /// # Errors
 /// A set of matchers is empty or takes more than [`MATCHERS_BYTES_MAX`].
 pub fn delete(delete: &Delete) -> Result<Bytes, DeleteError> {
+    put_delete(begin(Kind::Delete), delete)
+}
+
+pub(super) fn put_delete(mut out: Vec<u8>, delete: &Delete) -> Result<Bytes, DeleteError> {
     let Delete { known_revision, first_ms, last_ms, matcher_sets } = delete;
-    let mut out = begin(Kind::Delete);
     out.extend_from_slice(&known_revision.to_le_bytes());
     out.extend_from_slice(&first_ms.to_le_bytes());
     out.extend_from_slice(&last_ms.to_le_bytes());

@@ -378,12 +378,24 @@ impl Line {
     /// Ends the chunks that still take samples, because everything in `first_ms..=last_ms` up to now is being deleted: no chunk may
     /// hold samples from before and after a delete.
     pub(crate) fn delete(&mut self, first_ms: Timestamp, last_ms: Timestamp) {
+        self.seal_until(last_ms);
+        if let Some(newest) = self.extra.as_mut().and_then(|extra| extra.newest.as_mut()) {
+            newest.is_deleted |= (first_ms..=last_ms).contains(&newest.timestamp_ms);
+        }
+    }
+
+    /// Ends the chunks that still take samples and may have one up to `last_ms`.
+    pub(crate) fn seal_until(&mut self, last_ms: Timestamp) {
         if self.open.as_ref().is_some_and(|open| open.first_ms() <= last_ms) {
             self.seal_open();
         }
         self.seal_out_of_order();
+    }
+
+    /// Notes that the newest sample, which counted as deleted, is visible again.
+    pub(crate) fn restore_newest(&mut self, content: Content) {
         if let Some(newest) = self.extra.as_mut().and_then(|extra| extra.newest.as_mut()) {
-            newest.is_deleted |= (first_ms..=last_ms).contains(&newest.timestamp_ms);
+            *newest = NewestSample { content, is_deleted: false, is_plain: false, ..*newest };
         }
     }
 
@@ -401,6 +413,11 @@ impl Line {
         if newest.timestamp_ms == t {
             return Ok(if newest.is_deleted { Found::Absent } else { Found::Content(newest.content) });
         }
+        self.search(t, since, scratch)
+    }
+
+    /// As [`Line::find`], without what is known of the newest sample.
+    pub(crate) fn search(&self, t: Timestamp, since: u64, scratch: &mut Decoded) -> Result<Found, Corruption> {
         let open = self.open().into_iter();
         let chunks = open.chain(self.sealed().iter().rev().map(|sealed| (&sealed.chunk, sealed.min_index)));
         for (chunk, log_index) in chunks.filter(|(c, log_index)| *log_index >= since && c.first_ms() <= t && t <= c.last_ms()) {

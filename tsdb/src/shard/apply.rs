@@ -202,7 +202,11 @@ impl Shard {
                 response.parts.push(self.import(replicated, point.index, key, quota, &batch)?);
             }
             Entry::SetLimits(limits) => {
+                let retention_ms = replicated.limits.retention_ms;
                 replicated.set_limits(limits);
+                if replicated.rules_version >= RulesVersion::V6 && replicated.limits.retention_ms > retention_ms {
+                    self.reopen_for_imports(replicated, point.index);
+                }
                 self.told.all(replicated);
             }
             Entry::EnableVersion(version) => {
@@ -269,8 +273,13 @@ impl Shard {
             Entry::SetBudgets(budgets) => self.set_budgets(replicated, budgets),
             Entry::Delete(delete) => {
                 self.delete_exemplars(replicated, &delete)?;
-                response.parts.extend(self.delete(replicated, delete, point.index));
+                response.parts.extend(self.delete(replicated, delete, None, point.index));
             }
+            Entry::UndoableDelete { removal, delete } => {
+                self.delete_exemplars(replicated, &delete)?;
+                response.parts.extend(self.delete(replicated, delete, Some(removal), point.index));
+            }
+            Entry::Settle(settlement) => self.settle(replicated, &settlement, point.index)?,
         }
         Ok((response, accepted))
     }

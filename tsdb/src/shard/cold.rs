@@ -6,6 +6,8 @@
 mod expiry;
 mod release;
 
+pub use expiry::ExpiryDelay;
+
 use super::Shard;
 use super::apply::Fault;
 use crate::cold::{ColdDay, ColdDeletes, ColdState, OutdatedDay};
@@ -33,9 +35,14 @@ impl Shard {
             }
             ColdEntry::Advance { day, version } => state.advance_cold_day(day, version),
             ColdEntry::ThawPages { day, version, position, batch } => {
-                let is_next = state.cold_day_at(day, version).is_some_and(|cold| position == 0 || cold.thawed == Some(position));
-                if is_next && batch.day == day && self.add_thawed(state, &batch, log_index)? {
-                    state.cold.note_thawed(day, position, log_index);
+                let next = state.cold_day_at(day, version).filter(|cold| position == 0 || cold.thawed == Some(position));
+                if let Some(object_index) = next.map(|cold| cold.log_index).filter(|_| batch.day == day) {
+                    state.tombstones.note_thawed(day, object_index, log_index);
+                    // Readers must know what hides the pages before they can find them.
+                    self.told.all(state);
+                    if self.add_thawed(state, &batch, log_index)? {
+                        state.cold.note_thawed(day, position, log_index);
+                    }
                 }
             }
             ColdEntry::ThawEnd { day, version, entries } => {
@@ -59,9 +66,17 @@ impl Shard {
     }
 
     /// The local days with samples that end before `before_ms` and may be cooled, oldest first. They are over and undamaged, and have
-    /// neither changed nor thawed for [`crate::ShardConfig::cold_settle`]. Waits for an entry that is being applied.
+    /// neither changed nor thawed for [`crate::ShardConfig::cold_settle`]. No pending delete hides samples of them. Waits for an entry
+    /// that is being applied.
     #[must_use]
-    pub fn days_to_cool(&self, before_ms: Timestamp, now_ms: Timestamp) -> Vec<(Day, DayVersion)> {
+    pub fn days_to_cool(self: &Arc<Self>, before_ms: Timestamp, now_ms: Timestamp) -> Vec<(Day, DayVersion)> {
+        // A delete after this call changes the version.
+        let mut days = self.settled_days(before_ms, now_ms);
+        days.retain(|(day, _)| !self.has_pending_delete(*day));
+        days
+    }
+
+    fn settled_days(&self, before_ms: Timestamp, now_ms: Timestamp) -> Vec<(Day, DayVersion)> {
         let (view, damaged) = (self.store().view(), self.damaged_days());
         let durable = view.point().map_or(0, |point| point.index);
         // After time has stepped back, a change can lie far ahead.
@@ -82,8 +97,8 @@ impl Shard {
             .collect()
     }
 
-    /// The cold days whose version is newer than their object, oldest first. Reads the index of each, and waits for an entry that is being
-    /// applied.
+    /// The cold days whose version is newer than their object, oldest first, unless a pending delete hides samples of them. Reads the
+    /// index of each, and waits for an entry that is being applied.
     #[must_use]
     pub fn cold_days_with_deletes(self: &Arc<Self>) -> Vec<OutdatedDay> {
         let (outdated, tombstones): (Vec<_>, _) = {
@@ -96,10 +111,12 @@ impl Shard {
         let cleaned_until = self.cleaned_until.load(Ordering::SeqCst);
         let describe = |(day, log_index, version): (Day, u64, DayVersion)| {
             let later = || tombstones.iter().filter(|later| later.log_index > log_index && later.meets(day.first_ms(), day.last_ms()));
-            let may_match = later().any(|tombstone| view.may_have(&tombstone.matchers, day));
-            OutdatedDay { day, version, may_match, is_due: later().any(|later| later.log_index <= cleaned_until || is_due(later)) }
+            let may_match = later().any(|tombstone| tombstone.is_final() && view.may_have(&tombstone.matchers, day));
+            let is_pending = later().any(|tombstone| tombstone.is_pending() && view.may_have(&tombstone.matchers, day));
+            let is_due = later().any(|later| later.settled_index() <= cleaned_until || is_due(later));
+            (!is_pending).then_some(OutdatedDay { day, version, may_match, is_due })
         };
-        outdated.into_iter().map(describe).collect()
+        outdated.into_iter().filter_map(describe).collect()
     }
 
     /// Whether [`Shard::cold_days_with_deletes`] has a day that is due. Reads no index, and waits for an entry that is being applied.
@@ -107,7 +124,7 @@ impl Shard {
     pub fn has_due_cold_deletes(&self) -> bool {
         let (is_due, cleaned_until) = (self.due_deletes(self.time_ms()), self.cleaned_until.load(Ordering::SeqCst));
         let state = self.replicated.lock();
-        let mut due = state.tombstones.iter().filter(|tombstone| tombstone.log_index <= cleaned_until || is_due(tombstone));
+        let mut due = state.tombstones.iter().filter(|tombstone| tombstone.settled_index() <= cleaned_until || is_due(tombstone));
         due.any(|tombstone| {
             state.cold.state.days_in(tombstone.first_ms, tombstone.last_ms).any(|cold| cold.log_index < tombstone.log_index)
         })
@@ -120,7 +137,7 @@ impl Shard {
         let (day, state) = (cold.object.day, self.replicated.lock());
         let log_index = state.cold.state.days.get(&day).filter(|current| current.object == cold.object)?.log_index;
         let mut tombstones: Tombstones = state.tombstones.meeting(day.first_ms(), day.last_ms());
-        tombstones.retain(|tombstone| tombstone.log_index > log_index);
+        tombstones.retain(|tombstone| tombstone.log_index > log_index && !tombstone.is_undone());
         Some(ColdDeletes { version: state.day_versions.get(day)?, log_index, tombstones })
     }
 

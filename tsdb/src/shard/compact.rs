@@ -42,7 +42,7 @@ impl Shard {
         Ok(Some(done))
     }
 
-    /// Rewrites every day that a delete applied before the call touches, so that nothing of what was deleted is left on this disk.
+    /// Rewrites every day that a delete touches which was final before the call, so that nothing of what was deleted is left on this disk.
     ///
     /// # Errors
     /// As [`Shard::rewrite_due`]; [`StoreError::Quarantined`] if a day waits for its repair, or [`StoreError::ColdDeletes`] if
@@ -57,7 +57,7 @@ impl Shard {
         // An index is made anew by the rewrite.
         let damaged: Vec<StoredPart> = self.store().view().quarantined().filter(|part| part.kind.has_samples()).copied().collect();
         let mut left = self.release_cold_days(stop);
-        for day in self.touched_days(|tombstone| tombstone.log_index <= until) {
+        for day in self.touched_days(|tombstone| tombstone.settled_index() <= until) {
             if let Some(part) = damaged.iter().find(|part| part.day == day) {
                 left = Err(StoreError::Quarantined { part: part.id, day: day.0 });
             } else {
@@ -71,7 +71,7 @@ impl Shard {
     /// Returns a cold day whose object, index or local samples may have something that a delete up to entry `until` hides.
     fn cold_day_with_deleted(&self, until: u64) -> Option<Day> {
         let (view, (tombstones, _)) = (self.store().view(), self.hidden());
-        let (tombstones, is_cold) = (tombstones.up_to(until), self.cold_or_durably_cold());
+        let (tombstones, is_cold) = (tombstones.settled_by(until), self.cold_or_durably_cold());
         let is_touched = |part: &&StoredPart| part.kind.has_samples() && is_cold(part.day) && tombstones.iter().any(|of| touches(of, part));
         let state = self.replicated.lock();
         let of_object = tombstones.iter().find_map(|tombstone| state.cold.day_behind(tombstone));
@@ -87,15 +87,13 @@ impl Shard {
 
     /// Tells which deletes are due to be carried out at entry time `now_ms`.
     pub(super) fn due_deletes(&self, now_ms: Timestamp) -> impl Fn(&Tombstone) -> bool {
-        let is_crowded = self.hidden().0.len() > TOMBSTONES_MAX / 4;
-        move |tombstone| is_crowded || tombstone.time_ms.saturating_add(DELETED_KEPT_MS) <= now_ms
+        let is_crowded = self.hidden().0.iter().filter(|tombstone| !tombstone.is_pending()).count() > TOMBSTONES_MAX / 4;
+        move |tombstone| due_ms(tombstone).is_some_and(|due_ms| is_crowded || due_ms <= now_ms)
     }
 
     fn carry_out(&self, plan: &RewritePlan, stop: &AtomicBool) -> Result<Rewritten, StoreError> {
         let store = self.store();
-        // Later deletes are not durable yet: a replay must judge the writes before them as they were judged.
-        let tombstones = self.tombstones_of(store.point().map_or(0, |point| point.index));
-        let done = store.rewrite(plan, &tombstones, self.hash_key(), stop);
+        let done = store.rewrite(plan, &self.hidden().0, self.hash_key(), stop);
         if store.is_retired() {
             self.halted.store(true, Ordering::SeqCst);
         }
@@ -105,9 +103,9 @@ impl Shard {
         Ok(done)
     }
 
-    /// The deletes that the checkpoint in force holds.
+    /// The deletes that are final or undone in the checkpoint in force.
     fn tombstones_of(&self, log_index: u64) -> Tombstones {
-        self.hidden().0.up_to(log_index)
+        self.hidden().0.settled_by(log_index)
     }
 
     fn due_rewrite(&self, node_is_idle: bool) -> Option<RewritePlan> {
@@ -195,7 +193,7 @@ impl Shard {
         let parts = || view.parts().iter().filter(|part| part.kind.has_samples() || !cold.has(part.day));
         let is_done = |tombstone: &Tombstone| {
             // The chunks it met were cut, so the checkpoint brought all of them into parts.
-            tombstone.log_index <= durable && cold.day_behind(tombstone).is_none() && !parts().any(|part| touches(tombstone, part))
+            tombstone.settled_index() <= durable && cold.day_behind(tombstone).is_none() && !parts().any(|part| touches(tombstone, part))
         };
         if state.tombstones.iter().any(is_done) {
             state.tombstones.retain(|tombstone| !is_done(tombstone));
@@ -210,15 +208,21 @@ impl Shard {
 
     /// Whether a delete is due to be carried out at `now_ms`, but not yet at entry time, which stands still in a shard without writes.
     pub(super) fn has_overdue_delete(&self, now_ms: Timestamp) -> bool {
-        let (time_ms, due_ms) = (self.time_ms(), |tombstone: &Tombstone| tombstone.time_ms.saturating_add(DELETED_KEPT_MS));
-        self.hidden().0.iter().map(due_ms).any(|due_ms| time_ms < due_ms && due_ms <= now_ms)
+        let time_ms = self.time_ms();
+        self.hidden().0.iter().filter_map(due_ms).any(|due_ms| time_ms < due_ms && due_ms <= now_ms)
     }
+}
+
+/// Returns the entry time at which a delete is carried out, unless it is pending. One that was pending has waited already.
+fn due_ms(tombstone: &Tombstone) -> Option<Timestamp> {
+    let has_waited = tombstone.undoable.is_some() && tombstone.is_final();
+    (!tombstone.is_pending()).then(|| if has_waited { Timestamp::MIN } else { tombstone.time_ms.saturating_add(DELETED_KEPT_MS) })
 }
 
 /// Whether a part may hold something that a delete takes away. An index may: it lists series until the whole day is rewritten, also where
 /// their samples have gone otherwise, with a damaged part that another replica replaced.
 fn touches(tombstone: &Tombstone, part: &StoredPart) -> bool {
-    part.min_log_index < tombstone.log_index && part.overlaps(tombstone.first_ms, tombstone.last_ms)
+    part.min_log_index < tombstone.settled_index() && part.overlaps(tombstone.first_ms, tombstone.last_ms)
 }
 
 /// Whether several flushes hold samples of so many hours that their pages become long ones.

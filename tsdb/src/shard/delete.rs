@@ -4,7 +4,7 @@ use super::Shard;
 use crate::entry::{Delete, RulesVersion};
 use crate::error::StoreError;
 use crate::select::select;
-use crate::state::{Replicated, StoredExemplar, Tombstone};
+use crate::state::{Replicated, StoredExemplar, Tombstone, Undoable};
 use crate::store::Day;
 use crate::store::rewrite::RECORDS_AT_ONCE;
 use crate::verdict::PartVerdict;
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Series whose chunks one section of the head's lock cuts.
-const SECTION_SERIES: usize = 1024;
+pub(super) const SECTION_SERIES: usize = 1024;
 
 /// Deletes that a shard keeps in mind before it takes no further ones: a rewrite of the parts they touch makes room.
 pub const TOMBSTONES_MAX: usize = 1024;
@@ -24,8 +24,8 @@ impl Shard {
     /// Hides what was written so far into the delete's interval; in memory, O(series that match).
     ///
     /// Gives a verdict with a stale row, and hides nothing, if the shard's map has a generation in
-    /// the delete's interval that the asker does not know.
-    pub(super) fn delete(&self, state: &mut Replicated, delete: Delete, log_index: u64) -> Option<PartVerdict> {
+    /// the delete's interval that the asker does not know. With the ID of a `removal`, it can be undone.
+    pub(super) fn delete(&self, state: &mut Replicated, delete: Delete, removal: Option<u64>, log_index: u64) -> Option<PartVerdict> {
         let Delete { known_revision, first_ms, last_ms, matcher_sets } = delete;
         if state.map.is_newer_than(known_revision, first_ms, last_ms) {
             return Some(PartVerdict { stale_rows: vec![0], ..PartVerdict::default() });
@@ -39,7 +39,8 @@ impl Shard {
         self.head.write().forget_ended(first_ms, last_ms);
         for matchers in matcher_sets {
             self.cut_chunks(&matchers, first_ms, last_ms);
-            state.tombstones.push(Tombstone { matchers, first_ms, last_ms, log_index, time_ms: state.time_ms });
+            let undoable = removal.map(Undoable::pending);
+            state.tombstones.push(Tombstone { matchers, first_ms, last_ms, log_index, time_ms: state.time_ms, undoable });
         }
         state.day_versions.delete(first_ms, last_ms, super::DayVersion { index: log_index, time_ms: state.time_ms });
         state.cold.restart_thaws(first_ms, last_ms);
@@ -119,6 +120,27 @@ impl Shard {
         self.note_change();
         self.cleanup.lock().note_removal();
         self.request_checkpoint();
+    }
+
+    /// Accepts samples again for the dropped days that are within the retention. Replicas differ in what they still hold of these days, so
+    /// a delete keeps it hidden.
+    pub(super) fn reopen_dropped_days(&self, state: &mut Replicated, log_index: u64) {
+        let kept_from_ms = Day::of(state.time_ms.saturating_sub(state.limits.retention_ms)).map_or(0, Day::first_ms);
+        state.once_dropped_before_ms = state.once_dropped_before_ms.min(kept_from_ms);
+        if kept_from_ms < state.dropped_before_ms {
+            let last_ms = std::mem::replace(&mut state.dropped_before_ms, kept_from_ms) - 1;
+            let everything = Delete { known_revision: u64::MAX, first_ms: kept_from_ms, last_ms, matcher_sets: vec![Vec::new()] };
+            self.delete(state, everything, None, log_index);
+        }
+    }
+
+    /// Lets imports fill the dropped days that a raised retention covers.
+    pub(super) fn reopen_for_imports(&self, state: &mut Replicated, log_index: u64) {
+        let dropped_before_ms = state.dropped_before_ms;
+        let known_from_ms = state.known_from_ms();
+        self.reopen_dropped_days(state, log_index);
+        state.once_dropped_before_ms = known_from_ms;
+        state.bounds = state.bounds.map(|(first_ms, last_ms)| (first_ms.max(dropped_before_ms).min(last_ms), last_ms));
     }
 
     /// The time before which the leader should propose to drop everything, if there are whole days older than retention.

@@ -18,6 +18,8 @@ use crate::store::{Day, SeriesRecord, StoreView};
 use model::{Labels, SeriesId, Timestamp, hash};
 use roaring::RoaringBitmap;
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// A day that is being repaired.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -137,12 +139,25 @@ impl Shard {
         self.store().remember_newest(newest)
     }
 
+    /// Whether an undo could bring samples of a day back. Another replica does not send them, so a repair has to wait.
+    #[must_use]
+    pub fn hides_undoable(self: &Arc<Self>, day: Day) -> bool {
+        self.has_pending_delete(day) || self.cold().is_expired(day)
+    }
+
     /// Ends a repair after the whole day was taken in: the damaged parts are listed no more.
     ///
     /// # Errors
-    /// The store cannot be written.
-    pub fn finish_repair(&self, repair: &DayRepair) -> Result<(), StoreError> {
+    /// [`StoreError::Cancelled`] if the other replica may have hidden samples that are not removed, or the store cannot be written.
+    pub fn finish_repair(self: &Arc<Self>, repair: &DayRepair) -> Result<(), StoreError> {
         let _alone = self.checkpointing.lock();
+        let day = repair.day;
+        let is_hidden = self.hides_undoable(day);
+        let tombstones = self.hidden().0.meeting(day.first_ms(), day.last_ms());
+        let was_undone = tombstones.iter().any(|tombstone| tombstone.is_undone() && tombstone.settled_index() > repair.since);
+        if is_hidden || was_undone || self.revealed_index.load(Ordering::SeqCst) > repair.since {
+            return Err(StoreError::Cancelled);
+        }
         self.store().remove_parts(&repair.damaged)?;
         tracing::info!(shard = %self.id, day = repair.day.0, parts = repair.damaged.len(), "damaged parts replaced");
         Ok(())

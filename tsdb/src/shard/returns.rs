@@ -16,7 +16,7 @@ use crate::rows::labels_of;
 use crate::state::Replicated;
 use crate::store::{SeriesRecord, StoreView};
 use model::hash::{Identifier, Identity};
-use model::{Labels, Timestamp};
+use model::{Labels, SeriesId, Timestamp};
 use roaring::RoaringBitmap;
 use std::collections::BTreeMap;
 
@@ -89,11 +89,21 @@ impl Shard {
         for Returning { sid, record, .. } in series.iter().filter(|series| series.line.is_none()) {
             unsure.entry(record.metric).or_default().insert(*sid);
         }
-        let deleted_before = |sid: u32, t: Timestamp| {
+        let search_order = |series: &Returning, t: Timestamp| state.tombstones.of(&series.record.labels).search_order(t);
+        let first_search = |sid: u32, t: Timestamp| {
             let found = series.binary_search_by_key(&sid, |series| series.sid).ok().and_then(|at| series.get(at));
-            found.map_or(0, |series| state.tombstones.of(&series.record.labels).before(t))
+            found.and_then(|series| search_order(series, t).next()).unwrap_or(0)
         };
-        let newest = view.newest_of(&unsure, deleted_before)?;
+        let mut newest = view.newest_of(&unsure, first_search)?;
+        // Unless it was written again, the sample is from before an undone delete.
+        for one in &series {
+            let Some((t, content @ None)) = newest.get_mut(&one.sid) else { continue };
+            for since in search_order(one, *t).skip(1) {
+                if content.is_none() {
+                    *content = view.lookup(SeriesId(one.sid), one.record.metric, *t, since)?;
+                }
+            }
+        }
         for section in series.chunks_mut(SECTION_SERIES) {
             let mut head = self.head.write();
             for Returning { sid, identity, record, line } in section {

@@ -1,7 +1,6 @@
 //! Moves entry time back after the clocks were ahead (`invariants.md` C5). Samples that were written at the wrong time stay.
 
 use super::Shard;
-use crate::entry::Delete;
 use crate::error::StoreError;
 use crate::forward::Forwarding;
 use crate::state::Replicated;
@@ -65,16 +64,5 @@ impl Shard {
             stored.iter().filter(|sid| head.slot_of_sid(*sid).is_none()).collect()
         };
         self.return_stored(state, &view, &evicted)
-    }
-
-    /// Accepts samples again for days that were dropped too early. Replicas differ in what they still hold of these days, so a delete
-    /// keeps it hidden.
-    fn reopen_dropped_days(&self, state: &mut Replicated, log_index: u64) {
-        let kept_from_ms = Day::of(state.time_ms.saturating_sub(state.limits.retention_ms)).map_or(0, Day::first_ms);
-        if kept_from_ms < state.dropped_before_ms {
-            let last_ms = std::mem::replace(&mut state.dropped_before_ms, kept_from_ms) - 1;
-            let everything = Delete { known_revision: u64::MAX, first_ms: kept_from_ms, last_ms, matcher_sets: vec![Vec::new()] };
-            self.delete(state, everything, log_index);
-        }
     }
 }

@@ -76,6 +76,10 @@ impl Restored for State<'_, '_> {
         self.replicated.ahead_until_ms = Some(newest_ms);
     }
 
+    fn once_dropped(&mut self, before_ms: Timestamp) {
+        self.replicated.once_dropped_before_ms = before_ms;
+    }
+
     fn day_version(&mut self, day: Day, version: DayVersion) {
         self.replicated.day_versions.add(day.first_ms(), day.last_ms(), version);
     }

@@ -300,7 +300,7 @@ impl<'a> Writer<'a> {
     fn appended(&mut self, state: &mut Replicated, head: &mut Head, slot: u32, before_ms: Option<Timestamp>, now_ms: Timestamp) {
         head.note_appended(slot, now_ms);
         // Replicas need not agree on a sample of a day that retention has dropped.
-        if let Some(before_ms) = before_ms.filter(|before_ms| *before_ms >= state.dropped_before_ms)
+        if let Some(before_ms) = before_ms.filter(|before_ms| *before_ms >= state.known_from_ms())
             && !self.changes_replica(state, head, slot, before_ms)
         {
             self.shortest_distance_ms = self.shortest_distance_ms.min(now_ms - before_ms);
@@ -488,7 +488,7 @@ fn known_newest(state: &Replicated, line: &Line) -> Newest {
 
 /// The newest sample of a line, unless it was deleted or its day dropped: what such a one was is not known once its series left the head.
 fn newest_content(state: &Replicated, line: &Line) -> Option<Content> {
-    known_newest(state, line).filter(|(t, _)| *t >= state.dropped_before_ms).and_then(|(_, content)| content)
+    known_newest(state, line).filter(|(t, _)| *t >= state.known_from_ms()).and_then(|(_, content)| content)
 }
 
 /// Where on disk a metric's series lie together. Keyed, so that keys on disk tell no name; two names may share a number.

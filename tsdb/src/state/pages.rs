@@ -16,12 +16,13 @@
 //!          | 26 sample times that an HA cluster has covered | 27 series of a standby HA replica (see `kept`)   (only from rules version 5 on)
 //!          | 28 tenure of an elected HA replica | 29 HA handover (see `handovers`)   (only from rules version 6 on)
 //!          | 30 cold day, upload or garbage (see `cold`)      (only after `ColdBegin`)
+//!          | 31 tombstone and its outcome (see `tombstones`) | 32 end of the days that were once dropped   (only from feature level 12 on)
 //! ```
 //!
 //! Sealed chunks are not here: the same checkpoint writes them to parts.
 
 use super::lines::LineWriter;
-use super::{DayVersion, DayVersions, Meter, Replicated, ShardMap, Tombstone};
+use super::{DayVersion, DayVersions, Meter, Replicated, ShardMap, Tombstone, Undoable};
 use crate::chunk::FloatStream;
 use crate::db::corrupt;
 use crate::entry::{RulesVersion, put_generations, put_limits, put_optional_ms, read_generations, read_limits, read_optional_ms};
@@ -94,6 +95,10 @@ enum Kind {
     HaHandover = 29,
     /// Written only after a `ColdBegin` entry: from feature level 9 on.
     Cold = 30,
+    /// Written only after an `UndoableDelete` entry: from feature level 12 on.
+    UndoableTombstone = 31,
+    /// Written only under version 6 of the write rules: from feature level 12 on.
+    OnceDropped = 32,
 }
 
 /// Gathers records into pages and hands each full page to `sink`.
@@ -152,6 +157,7 @@ impl<F: FnMut(&[u8]) -> Result<(), StoreError>> PageWriter<F> {
             day_versions,
             cold,
             dropped_before_ms,
+            once_dropped_before_ms,
             tombstones,
             forgotten,
             forwarding,
@@ -177,10 +183,14 @@ impl<F: FnMut(&[u8]) -> Result<(), StoreError>> PageWriter<F> {
         self.record(Kind::Replicated, &out)?;
         self.level_8_records(*rules_version, *ha_failover_timeout_ms, *imported_samples)?;
         ahead_until_ms.map_or(Ok(()), |ms| self.record(Kind::AheadUntil, &ms.to_le_bytes()))?;
+        if *once_dropped_before_ms > 0 {
+            self.record(Kind::OnceDropped, &once_dropped_before_ms.to_le_bytes())?;
+        }
         for tombstone in tombstones.iter().filter(|_| !planted::is(Bug::DeletesNotInCheckpoint)) {
             out.clear();
             tombstone.write(&mut out);
-            self.record(Kind::Tombstone, &out)?;
+            tombstone.undoable.iter().for_each(|undoable| undoable.write(&mut out));
+            self.record(if tombstone.undoable.is_some() { Kind::UndoableTombstone } else { Kind::Tombstone }, &out)?;
         }
         let mut result = Ok(());
         let mut record = |kind, record: &[u8]| {
@@ -320,6 +330,8 @@ pub(crate) trait Restored {
     fn imported(&mut self, samples: u64);
     /// The newest sample at the last `StepBack` entry, if there was one.
     fn ahead_until(&mut self, newest_ms: i64);
+    /// The end of the days that were dropped before the retention was raised, if there are any.
+    fn once_dropped(&mut self, before_ms: i64);
     /// The version of a day.
     fn day_version(&mut self, day: Day, version: DayVersion);
     /// The state taken so far, to which cold days are added.
@@ -397,9 +409,14 @@ pub(crate) fn read_page(page: &[u8], into: &mut impl Restored) -> Result<(), Unr
             k if k == Kind::ImportedSeries as u8 => meter_of(into)?.imported_series = Some((u16::from_le_bytes(r.array()?), r.u64_le()?)),
             k if k == Kind::ArrivedSeries as u8 => meter_of(into)?.arrived_series = Some((r.u64_le()?, r.u64_le()?)),
             k if k == Kind::Tombstone as u8 => into.tombstone(Tombstone::read(&mut r)?),
+            k if k == Kind::UndoableTombstone as u8 => {
+                let tombstone = Tombstone::read(&mut r)?;
+                into.tombstone(Tombstone { undoable: Some(Undoable::read(&mut r)?), ..tombstone });
+            }
+            k if k == Kind::OnceDropped as u8 => into.once_dropped(i64::from_le_bytes(r.array()?)),
             k if k == Kind::Forgotten as u8 => into.forgotten(read_id_range(&mut r)?),
             k if k == Kind::Pair as u8 => into.pair(r.varint_u32()?, r.text()?, r.text()?),
-            found => return Err(UnknownFormat { what: "the kind of a checkpoint's page", found, known: Kind::Cold as u8 }.into()),
+            found => return Err(UnknownFormat { what: "the kind of a checkpoint's page", found, known: Kind::OnceDropped as u8 }.into()),
         }
     }
     Ok(())

@@ -125,6 +125,7 @@ struct Sink {
 impl Restored for Sink {
     fn ahead_until(&mut self, _: i64) {}
     fn imported(&mut self, _: u64) {}
+    fn once_dropped(&mut self, _: i64) {}
     fn day_version(&mut self, _: crate::store::Day, _: DayVersion) {}
     fn replicated(&mut self, _: Replicated) {
         self.taken += 1;
@@ -184,7 +185,7 @@ impl Restored for Sink {
 proptest! {
     #[test]
     fn any_bytes_are_read_as_a_page_of_a_checkpoint_or_refused(
-        kind in 0u8..32,
+        kind in 0u8..34,
         bytes in vec(prop_oneof![3 => 0u8..4, 1 => any::<u8>()], 0..400),
     ) {
         let page: Vec<u8> = [pages::FORMAT, kind].into_iter().chain(bytes).collect();

@@ -3,13 +3,21 @@
 //! A delete hides what entries before it wrote, and nothing that comes later: apply cuts the chunks of the series it meets, so a
 //! chunk lies wholly before or wholly after it, and the chunk's log index tells which.
 
-use crate::entry::{put_matchers, read_matchers};
+mod deleted;
+mod undoable;
+
+pub(crate) use deleted::Deleted;
+pub(crate) use undoable::Undoable;
+
+use crate::entry::{Settlement, put_matchers, read_matchers};
 use crate::error::Corruption;
-use crate::record::Record;
+use crate::store::Day;
 use crate::wire::{Reader, put_varint};
+use deleted::DeletedSpan;
 use model::{Labels, Matcher, Timestamp};
 use std::cell::LazyCell;
 use std::sync::Arc;
+use undoable::Outcome;
 
 /// One delete of the series that satisfy all matchers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +31,8 @@ pub(crate) struct Tombstone {
     pub(crate) log_index: u64,
     /// Entry time of the delete.
     pub(crate) time_ms: Timestamp,
+    /// `None` if it was final at once.
+    pub(crate) undoable: Option<Undoable>,
 }
 
 impl Tombstone {
@@ -34,9 +44,49 @@ impl Tombstone {
         self.matchers.iter().all(|matcher| matcher.matches_labels(labels))
     }
 
-    /// Appends what [`Tombstone::read`] reads.
+    fn outcome(&self) -> Outcome {
+        self.undoable.as_ref().map_or(Outcome::Final(self.log_index), |undoable| undoable.outcome)
+    }
+
+    /// The ID of its removal, while it can be undone.
+    pub(crate) fn pending_removal(&self) -> Option<u64> {
+        self.undoable.as_ref().filter(|_| self.is_pending()).map(|undoable| undoable.removal)
+    }
+
+    pub(crate) fn is_pending(&self) -> bool {
+        self.outcome() == Outcome::Pending
+    }
+
+    pub(crate) fn is_final(&self) -> bool {
+        matches!(self.outcome(), Outcome::Final(_))
+    }
+
+    pub(crate) fn is_undone(&self) -> bool {
+        matches!(self.outcome(), Outcome::Undone(_))
+    }
+
+    /// The log index that a checkpoint must have before compaction acts on it. It is `u64::MAX` while it is pending.
+    pub(crate) fn settled_index(&self) -> u64 {
+        match self.outcome() {
+            Outcome::Pending => u64::MAX,
+            Outcome::Final(log_index) | Outcome::Undone(log_index) => log_index,
+        }
+    }
+
+    fn spans(&self) -> impl Iterator<Item = DeletedSpan> {
+        let whole = DeletedSpan { first_ms: self.first_ms, last_ms: self.last_ms, log_index: self.log_index, is_undone: self.is_undone() };
+        let thawed = self.undoable.iter().flat_map(|undoable| &undoable.thawed).map(move |(day, log_index)| DeletedSpan {
+            first_ms: whole.first_ms.max(day.first_ms()),
+            last_ms: whole.last_ms.min(day.last_ms()),
+            log_index: *log_index,
+            ..whole
+        });
+        [whole].into_iter().chain(thawed)
+    }
+
+    /// Appends what [`Tombstone::read`] reads. That leaves out `undoable`.
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
-        let Self { matchers, first_ms, last_ms, log_index, time_ms } = self;
+        let Self { matchers, first_ms, last_ms, log_index, time_ms, undoable: _ } = self;
         for ms in [first_ms, last_ms, time_ms] {
             out.extend_from_slice(&ms.to_le_bytes());
         }
@@ -48,7 +98,7 @@ impl Tombstone {
     pub(crate) fn read(r: &mut Reader<'_>) -> Result<Self, Corruption> {
         let mut ms = || r.array().map(i64::from_le_bytes);
         let (first_ms, last_ms, time_ms) = (ms()?, ms()?, ms()?);
-        Ok(Self { first_ms, last_ms, time_ms, log_index: r.varint()?, matchers: read_matchers(r)? })
+        Ok(Self { first_ms, last_ms, time_ms, log_index: r.varint()?, matchers: read_matchers(r)?, undoable: None })
     }
 }
 
@@ -82,89 +132,78 @@ impl Tombstones {
         Arc::make_mut(&mut self.0).iter_mut().for_each(|tombstone| tombstone.time_ms = tombstone.time_ms.min(now_ms));
     }
 
-    /// Those that may hide something from `first_ms` to `last_ms`, both included.
-    pub(crate) fn meeting(&self, first_ms: Timestamp, last_ms: Timestamp) -> Self {
-        if self.iter().all(|tombstone| tombstone.meets(first_ms, last_ms)) {
-            return self.clone();
+    /// Decides the pending deletes that `settlement` names, and returns those that it undoes.
+    pub(crate) fn settle(&mut self, settlement: &Settlement, log_index: u64) -> Vec<Tombstone> {
+        let mut undone = Vec::new();
+        for tombstone in Arc::make_mut(&mut self.0).iter_mut().filter(|tombstone| tombstone.is_pending()) {
+            let Some(undoable) = &mut tombstone.undoable else { continue };
+            if settlement.undone.contains(&undoable.removal) {
+                undoable.outcome = Outcome::Undone(log_index);
+                undone.push(tombstone.clone());
+            } else if settlement.finalized.contains(&undoable.removal) {
+                undoable.outcome = Outcome::Final(log_index);
+            }
         }
-        Self(Arc::new(self.iter().filter(|tombstone| tombstone.meets(first_ms, last_ms)).cloned().collect()))
+        undone
     }
 
-    /// Those of entries up to `log_index`.
-    pub(crate) fn up_to(&self, log_index: u64) -> Self {
-        if self.iter().all(|tombstone| tombstone.log_index <= log_index) {
+    /// Hides the samples that entry `log_index` has thawed from an object with `object_index`, where undoable deletes have hidden them there.
+    pub(crate) fn note_thawed(&mut self, day: Day, object_index: u64, log_index: u64) {
+        let hides = |tombstone: &Tombstone| {
+            tombstone.undoable.is_some()
+                && !tombstone.is_undone()
+                && tombstone.log_index > object_index
+                && tombstone.meets(day.first_ms(), day.last_ms())
+        };
+        if !self.iter().any(hides) {
+            return;
+        }
+        let hiding = Arc::make_mut(&mut self.0).iter_mut().filter(|tombstone| hides(tombstone));
+        for undoable in hiding.filter_map(|tombstone| tombstone.undoable.as_mut()) {
+            undoable.thawed.insert(day, log_index + 1);
+            if let Outcome::Final(settled_index) = &mut undoable.outcome {
+                *settled_index = log_index + 1;
+            }
+        }
+    }
+
+    /// Returns those that satisfy `is_wanted`.
+    pub(crate) fn only(&self, is_wanted: impl Fn(&Tombstone) -> bool) -> Self {
+        if self.iter().all(&is_wanted) {
             return self.clone();
         }
-        Self(Arc::new(self.iter().filter(|tombstone| tombstone.log_index <= log_index).cloned().collect()))
+        Self(Arc::new(self.iter().filter(|tombstone| is_wanted(tombstone)).cloned().collect()))
+    }
+
+    /// Those that may concern something from `first_ms` to `last_ms`, both included.
+    pub(crate) fn meeting(&self, first_ms: Timestamp, last_ms: Timestamp) -> Self {
+        self.only(|tombstone| tombstone.meets(first_ms, last_ms))
+    }
+
+    /// Those that are not undone.
+    pub(crate) fn hiding(&self) -> impl Iterator<Item = &Tombstone> {
+        self.iter().filter(|tombstone| !tombstone.is_undone())
+    }
+
+    /// Those that were final or undone at entry `log_index`.
+    pub(crate) fn settled_by(&self, log_index: u64) -> Self {
+        self.only(|tombstone| tombstone.settled_index() <= log_index)
     }
 
     /// Whether a delete lies between two entries.
     pub(crate) fn separate(&self, a: u64, b: u64) -> bool {
-        self.iter().any(|tombstone| (a <= tombstone.log_index) != (b <= tombstone.log_index))
+        self.iter().flat_map(Tombstone::spans).any(|span| (a <= span.log_index) != (b <= span.log_index))
     }
 
-    /// As [`Deleted::before`] for a single time: only deletes that meet it are matched, and `labels` are made only if there is one.
-    pub(crate) fn before(&self, t: Timestamp, labels: impl FnOnce() -> Labels) -> u64 {
+    /// As [`Tombstones::of`] for a single time: only deletes that meet it are matched, and `labels` are made only if there is one.
+    pub(crate) fn at(&self, t: Timestamp, labels: impl FnOnce() -> Labels) -> Deleted {
         let labels = LazyCell::new(labels);
-        self.iter().rfind(|tombstone| tombstone.meets(t, t) && tombstone.covers(&labels)).map_or(0, |tombstone| tombstone.log_index)
+        Deleted(self.iter().filter(|tombstone| tombstone.meets(t, t) && tombstone.covers(&labels)).flat_map(Tombstone::spans).collect())
     }
 
     /// What is deleted of the series with these labels.
     pub(crate) fn of(&self, labels: &Labels) -> Deleted {
-        let spans = self.iter().filter(|tombstone| tombstone.covers(labels));
-        Deleted(spans.map(|tombstone| (tombstone.first_ms, tombstone.last_ms, tombstone.log_index)).collect())
-    }
-}
-
-/// The spans deleted of one series, each with the log index of its delete.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Deleted(Vec<(Timestamp, Timestamp, u64)>);
-
-impl Deleted {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// The log index before which everything written at `t` is deleted; 0 if nothing is.
-    pub(crate) fn before(&self, t: Timestamp) -> u64 {
-        self.0.iter().filter(|(first, last, _)| *first <= t && t <= *last).map(|(.., index)| *index).max().unwrap_or(0)
-    }
-
-    /// Whether nothing is deleted of what a chunk with this log index holds from `first_ms` to `last_ms`.
-    pub(crate) fn spares(&self, log_index: u64, (first_ms, last_ms): (Timestamp, Timestamp)) -> bool {
-        self.0.iter().all(|(first, last, index)| *index <= log_index || *last < first_ms || last_ms < *first)
-    }
-
-    /// Takes the deleted samples out of those from `from` on, which one chunk with this log index held; gives the latest of them.
-    pub(crate) fn cut(&self, log_index: u64, from: usize, ts: &mut Vec<Timestamp>, values: &mut Vec<f64>) -> Option<Timestamp> {
-        if self.0.iter().all(|(.., index)| *index <= log_index) {
-            return None;
-        }
-        let (mut kept, mut latest) = (from, None);
-        for at in from..ts.len() {
-            let t = ts[at];
-            if self.before(t) > log_index {
-                latest = latest.max(Some(t));
-                continue;
-            }
-            ts[kept] = t;
-            values[kept] = values[at];
-            kept += 1;
-        }
-        ts.truncate(kept);
-        values.truncate(kept);
-        latest
-    }
-
-    /// As [`Deleted::cut`], of records.
-    pub(crate) fn cut_records(&self, log_index: u64, from: usize, records: &mut Vec<Record>) -> Option<Timestamp> {
-        let is_deleted = |record: &Record| self.before(record.timestamp_ms) > log_index;
-        let latest = records[from..].iter().filter(|record| is_deleted(record)).map(|record| record.timestamp_ms).max();
-        if latest.is_some() {
-            let kept: Vec<Record> = records.drain(from..).filter(|record| !is_deleted(record)).collect();
-            records.extend(kept);
-        }
-        latest
+        Deleted(self.iter().filter(|tombstone| tombstone.covers(labels)).flat_map(Tombstone::spans).collect())
     }
 }
 
@@ -175,7 +214,7 @@ mod tests {
 
     fn tombstone(first_ms: i64, last_ms: i64, log_index: u64) -> Tombstone {
         let matchers = vec![Matcher::equal("__name__", "up"), Matcher::new("job", MatchOp::NotRegex, "a|b.*").unwrap()];
-        Tombstone { matchers, first_ms, last_ms, log_index, time_ms: 7 }
+        Tombstone { matchers, first_ms, last_ms, log_index, time_ms: 7, undoable: None }
     }
 
     #[test]
@@ -213,6 +252,6 @@ mod tests {
             [true, false, true, false, true]
         );
         assert_eq!(tombstones.meeting(21, 40).len(), 1);
-        assert_eq!(tombstones.up_to(5).len(), 1);
+        assert_eq!(tombstones.settled_by(5).len(), 1);
     }
 }

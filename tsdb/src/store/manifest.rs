@@ -70,7 +70,7 @@ pub struct StoredPart {
     pub kind: PartKind,
     /// The day all its samples lie in.
     pub day: Day,
-    /// Lowest log index of its chunks.
+    /// Lowest log index of its chunks. For a rewritten part, that of the checkpoint whose settled deletes it has carried out.
     pub min_log_index: u64,
     /// Highest log index of its chunks.
     pub max_log_index: u64,

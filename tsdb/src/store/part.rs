@@ -148,6 +148,16 @@ impl<'w, 'a> PartWriter<'w, 'a> {
         Ok(())
     }
 
+    /// Lets the next page of the present series begin before the last one.
+    pub(super) fn restart_order(&mut self) {
+        self.page_first_ms = None;
+    }
+
+    /// Lists the part with this log index, although some pages have a lower one. Call it after the last page.
+    pub(super) fn count_as_written_at(&mut self, log_index: u64) {
+        self.log_index = Some((log_index, log_index));
+    }
+
     fn write_group(&mut self) -> Result<(), StoreError> {
         if self.group.is_empty() {
             return Ok(());

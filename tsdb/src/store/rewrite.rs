@@ -6,11 +6,12 @@
 //! checked against the manifest: a damaged part fails the rewrite and stays as it is.
 //!
 //! The output's chunks carry the log index of the checkpoint in force: everything in them was written before it, and no delete up to
-//! it hides any of it any more.
+//! it hides any of it any more. The exception are the samples that a delete may still give back (see `hidden`).
 
 #![deny(clippy::indexing_slicing)]
 
 pub(super) mod cursor;
+mod hidden;
 
 use super::checkpoint::RECORD_BATCH_BYTES;
 use super::series::{NewRecord, SeriesRecord};
@@ -21,8 +22,9 @@ use crate::error::StoreError;
 use crate::keys::{Family, SeriesKey};
 use crate::rows::push_label;
 use crate::runs::Runs;
-use crate::state::{Deleted, Tombstones};
+use crate::state::Tombstones;
 use cursor::PartCursor;
+use hidden::{RunsByIndex, SeriesDeletes};
 use model::hash::fp128;
 use model::{Labels, SeriesId, Timestamp};
 use rocksdb::WriteBatch;
@@ -60,7 +62,7 @@ pub struct Rewritten {
 impl ShardStore {
     /// Carries a plan out; durable when it returns, the parts that were read go when no view needs them. Blocks on the disk.
     ///
-    /// `tombstones` are the deletes up to the checkpoint in force, `hash_key` that of the workspace; `stop` is asked at every series.
+    /// `tombstones` are all deletes, `hash_key` that of the workspace; `stop` is asked at every series.
     ///
     /// # Errors
     /// [`StoreError::Cancelled`], [`StoreError::PartDamaged`], [`StoreError::CheckpointRunning`], or what
@@ -85,7 +87,10 @@ impl ShardStore {
         }
         let day = plan.day;
         let deleted = tombstones.meeting(day.first_ms(), day.last_ms());
-        let job = Job { view: &view, tombstones: &deleted, hash_key };
+        // What was settled later is not durable yet: a replay must validate the writes before it as they were validated.
+        let durable = point.map_or(0, |point| point.index);
+        let unsettled = deleted.only(|tombstone| tombstone.log_index <= durable && tombstone.settled_index() > durable);
+        let job = Job { view: &view, settled: deleted.settled_by(durable), unsettled, durable, hash_key };
         let written = job.write(&mut writer, day, &inputs, stop)?;
         // The inputs' bytes go with the commit, unless somebody else reads them.
         drop(view);
@@ -97,7 +102,9 @@ impl ShardStore {
 /// What a rewrite needs beside the place it writes to.
 struct Job<'v> {
     view: &'v StoreView,
-    tombstones: &'v Tombstones,
+    settled: Tombstones,
+    unsettled: Tombstones,
+    durable: u64,
     hash_key: u64,
 }
 
@@ -113,20 +120,22 @@ impl Job<'_> {
         for input in inputs {
             cursors.push(PartCursor::open(&self.view.dataset, *input)?);
         }
-        let (mut runs, mut coder) = (Runs::default(), PageCoder::default());
+        let (mut runs, mut coder) = (RunsByIndex::default(), PageCoder::default());
         let (mut done, mut records) = (Rewritten::default(), WriteBatch::default());
-        let log_index = self.view.point().map_or(0, |point| point.index);
         let mut part = writer.part(day)?;
         while let Some((metric, sid)) = cursors.iter().filter_map(PartCursor::series).min() {
             if stop.load(Ordering::Relaxed) {
                 return Err(StoreError::Cancelled);
             }
             // Merging what a day has so far asks nobody for labels: reading them all would fill the cache of blocks with them.
-            let is_asked = !self.tombstones.is_empty() || part.needs_labels(SeriesId(sid));
+            let is_asked = !self.settled.is_empty() || !self.unsettled.is_empty() || part.needs_labels(SeriesId(sid));
             let record = if is_asked { self.record(sid)? } else { SeriesRecord { metric, newest_ms: None, labels: Labels::empty() } };
-            let latest = gather(&mut cursors, (metric, sid), &self.tombstones.of(&record.labels), &mut coder, &mut runs)?;
+            let labels = &record.labels;
+            let deletes = SeriesDeletes { settled: self.settled.of(labels), unsettled: self.unsettled.of(labels), durable: self.durable };
+            let latest = gather(&mut cursors, (metric, sid), &deletes, &mut coder, &mut runs)?;
             if runs.len() > 0 {
-                put_series(&mut part, SeriesId(sid), &record, self.hash_key, &runs, log_index)?;
+                begin_series(&mut part, SeriesId(sid), &record, self.hash_key)?;
+                runs.runs.iter().try_for_each(|(log_index, runs)| put_runs(&mut part, runs, *log_index))?;
                 done.series += 1;
                 done.samples += runs.len() as u64;
             }
@@ -134,6 +143,7 @@ impl Job<'_> {
                 remember(&self.view.dataset, SeriesId(sid), &SeriesRecord { newest_ms: latest, ..record }, &mut records)?;
             }
         }
+        part.count_as_written_at(self.durable);
         part.finish()?;
         cursors.into_iter().try_for_each(PartCursor::finish)?;
         self.view.dataset.engine().write(records)?;
@@ -165,38 +175,33 @@ fn remember(dataset: &Dataset, sid: SeriesId, record: &SeriesRecord, records: &m
 fn gather(
     cursors: &mut [PartCursor<'_>],
     series: (u32, u32),
-    deleted: &Deleted,
+    deletes: &SeriesDeletes,
     coder: &mut PageCoder,
-    runs: &mut Runs,
+    runs: &mut RunsByIndex,
 ) -> Result<Option<i64>, StoreError> {
-    runs.clear();
+    runs.runs.values_mut().for_each(Runs::clear);
     let mut latest = None;
     for cursor in cursors {
         while cursor.series() == Some(series) {
             let key = SeriesKey { local: cursor.local(), sid: series.1 }.encode();
-            let log_index = cursor.log_index();
-            let cut = runs.add(log_index, deleted, |samples| cursor.decode(coder, samples)).map_err(corrupt(Family::Chunk, &key))?;
-            latest = latest.max(cut);
+            latest = latest.max(runs.add(cursor, deletes, coder).map_err(corrupt(Family::Chunk, &key))?);
             cursor.advance()?;
         }
     }
-    runs.finish();
+    runs.runs.values_mut().for_each(Runs::finish);
     Ok(latest)
 }
 
-fn put_series(
-    part: &mut PartWriter<'_, '_>,
-    sid: SeriesId,
-    record: &SeriesRecord,
-    hash_key: u64,
-    runs: &Runs,
-    log_index: u64,
-) -> Result<(), StoreError> {
+fn begin_series(part: &mut PartWriter<'_, '_>, sid: SeriesId, record: &SeriesRecord, hash_key: u64) -> Result<(), StoreError> {
     let SeriesRecord { metric, ref labels, .. } = *record;
     part.series(PartSeries { metric, sid }, |out| {
         put_labels(out, labels);
         fp128(labels, hash_key)
-    })?;
+    })
+}
+
+fn put_runs(part: &mut PartWriter<'_, '_>, runs: &Runs, log_index: u64) -> Result<(), StoreError> {
+    part.restart_order();
     if !runs.is_plain() {
         return part.records(log_index, &runs.records());
     }
@@ -230,7 +235,8 @@ impl ShardStore {
         self.change(|writer| {
             let mut part = writer.part(day)?;
             for SentSeries { sid, record, runs } in series {
-                put_series(&mut part, *sid, record, hash_key, runs, log_index)?;
+                begin_series(&mut part, *sid, record, hash_key)?;
+                put_runs(&mut part, runs, log_index)?;
             }
             part.finish()
         })

@@ -64,7 +64,7 @@ impl ReadView {
     /// Stored bytes cannot be read.
     pub fn cold_needs_of_labels(&self, sets: &[impl AsRef<[Matcher]>], range: TimeRange) -> Result<ColdNeeds, ReadError> {
         let range = self.kept(range);
-        let is_met = |day: Day| self.tombstones.iter().any(|tombstone| tombstone.meets(day.first_ms(), day.last_ms()));
+        let is_met = |day: Day| self.tombstones.hiding().any(|tombstone| tombstone.meets(day.first_ms(), day.last_ms()));
         if !self.cold_days(range).any(|cold| is_met(cold.object.day)) {
             return Ok(Vec::new());
         }
@@ -164,7 +164,7 @@ impl ReadView {
             }
             let mut spared = self.store.indexed_among(day, &unseen)?;
             let unindexed = (&unseen & in_head) - &spared;
-            for tombstone in self.tombstones.iter().filter(|tombstone| tombstone.meets(day.first_ms(), day.last_ms())) {
+            for tombstone in self.tombstones.hiding().filter(|tombstone| tombstone.meets(day.first_ms(), day.last_ms())) {
                 spared -= self.store.select(&tombstone.matchers, day.first_ms(), day.last_ms())?;
             }
             unseen -= spared;
@@ -181,7 +181,7 @@ impl ReadView {
     fn partly_deleted(&self, day: Day, sids: &RoaringBitmap, range: TimeRange) -> Result<RoaringBitmap, ReadError> {
         let (mut found, range) = (self.store.indexed_among(day, sids)?, within(range, day));
         let log_index = self.cold.days.get(&day).map_or(u64::MAX, |cold| cold.log_index);
-        for tombstone in self.tombstones.iter().filter(|tombstone| tombstone.log_index > log_index) {
+        for tombstone in self.tombstones.hiding().filter(|tombstone| tombstone.log_index > log_index) {
             if !found.is_empty() && tombstone.first_ms <= range.first_ms() && range.to_ms <= tombstone.last_ms {
                 found -= self.store.select(&tombstone.matchers, day.first_ms(), day.last_ms())?;
             }
@@ -228,7 +228,7 @@ impl ReadView {
         let of_cold_day = |cold: &Arc<ColdDay>| {
             let day = cold.object.day;
             let later =
-                self.tombstones.iter().filter(|later| later.log_index > cold.log_index && later.meets(day.first_ms(), day.last_ms()));
+                self.tombstones.hiding().filter(|later| later.log_index > cold.log_index && later.meets(day.first_ms(), day.last_ms()));
             later.fold(xxh3_64_with_seed(&cold.object.hash, day.0.into()), |hash, later| {
                 xxh3_64_with_seed(&later.log_index.to_le_bytes(), hash)
             })

@@ -126,7 +126,7 @@ impl ReadView {
     fn deletes_near(&self, range: TimeRange) -> Tombstones {
         let first_ms = Day::of(range.first_ms()).map_or(range.first_ms(), Day::first_ms);
         let last_ms = Day::of(range.to_ms).map_or(range.to_ms, Day::last_ms);
-        self.tombstones.meeting(first_ms, last_ms)
+        self.tombstones.only(|tombstone| !tombstone.is_undone() && tombstone.meets(first_ms, last_ms))
     }
 
     /// Those of the series that a delete on the same days meets and that have nothing in the range. Only these are read.

@@ -17,6 +17,16 @@ use tokio::sync::oneshot;
 /// How long a change runs on after its client has gone, so that its record gets the outcome. Most changes end or time out sooner.
 const ABANDONED_TIMEOUT: Duration = Duration::from_secs(15);
 
+tokio::task_local! {
+    /// The ARN of the principal that asks for the running change.
+    pub(crate) static AUTHOR: Option<String>;
+}
+
+/// Returns who asks for the running change. There is none without access control.
+pub(crate) fn author() -> Option<String> {
+    AUTHOR.try_with(Clone::clone).ok().flatten()
+}
+
 /// Records a change, calls `serve`, and completes the record. This runs in a task of its own, so dropping the future loses no record.
 pub async fn run<F>(node: &Arc<ApiHandle>, path: HashMap<String, String>, mut trail: Trail, request: Request<Body>, serve: F) -> Response
 where

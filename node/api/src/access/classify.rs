@@ -38,6 +38,9 @@ pub(crate) fn effect(endpoint: Endpoint, action: Action) -> Effect {
         E::Page(_) => Effect::ChangesAll,
         E::Readers(_) if action.is_read() => Effect::ReadsAll,
         E::Readers(_) => Effect::ChangesAll,
+        // The handler decides on each entry as on a request for its current form.
+        E::Undo(_) if action.is_read() => Effect::None,
+        E::Undo(_) => Effect::ChangesAll,
         E::Grants(GrantEndpoint::ListGrants | GrantEndpoint::EndScraperGrant) => Effect::None,
         E::Grants(GrantEndpoint::EndRuleGrant) => Effect::ChangesAll,
         // A destination gets all series, and its refusals quote their labels.

@@ -1,13 +1,14 @@
 //! Conditional changes of the meta state: the version that a read reports, and the command that checks it.
 
-use super::Granted;
+use super::{Granted, change};
 use crate::ApiHandle;
 use crate::http::etag;
 use axum::response::Response;
 use cluster::meta_client::{self, MetaError};
 use meta::conditional::{Conditional, Expectation, Part};
 use meta::precondition::{Precondition, Version};
-use meta::{LEVEL_CONDITIONAL, MetaCommand, MetaResponse, MetaState};
+use meta::{LEVEL_CONDITIONAL, LEVEL_UNDO, MetaCommand, MetaResponse, MetaState};
+use storage::removals;
 
 /// Why a change has no response. One that was proposed may still take effect.
 #[derive(Debug, thiserror::Error)]
@@ -26,7 +27,7 @@ pub(crate) fn expect(node: &ApiHandle, granted: &Granted, precondition: Precondi
     (!precondition.is_none()).then_some(Expectation { part, precondition, author })
 }
 
-/// Proposes a command, which the meta group applies only if the expectation holds.
+/// Proposes a command, which the meta group applies only if the expectation holds. What it removes or replaces in a workspace is kept.
 pub(crate) async fn propose(node: &ApiHandle, expectation: Option<Expectation>, command: MetaCommand) -> Result<MetaResponse, Error> {
     let command = match expectation {
         None => command,
@@ -35,6 +36,11 @@ pub(crate) async fn propose(node: &ApiHandle, expectation: Option<Expectation>, 
             let now_ms = node.cluster().time().now().map_err(|error| Error::NoTime { reason: error.to_string() })?;
             MetaCommand::Conditional { change: Box::new(Conditional { expectation, command, now_ms }) }
         }
+    };
+    let is_tracked = command.served_workspace().is_some() && node.cluster().meta().get().level >= LEVEL_UNDO;
+    let command = match is_tracked {
+        true => MetaCommand::Tracked { origin: removals::origin(node.cluster(), change::author()), command: Box::new(command) },
+        false => command,
     };
     Ok(meta_client::propose(node.cluster(), command).await?)
 }

@@ -87,6 +87,12 @@ impl Granted {
         self.ask(node, |decider, _| decider.decide(Some(endpoint), &Subject::plain(action, workspace, node.gate().home())))
     }
 
+    /// Whether a request to `endpoint` for a workspace, or for one of its rule groups namespaces, would be allowed.
+    pub(crate) fn allows(&self, node: &ApiHandle, endpoint: Endpoint, action: Action, workspace: &str, namespace: Option<&str>) -> bool {
+        let subject = Subject { namespace: namespace.map(str::to_owned), ..Subject::plain(action, Some(workspace), node.gate().home()) };
+        self.ask(node, |decider, _| decider.decide(Some(endpoint), &subject).is_allowed()).unwrap_or(true)
+    }
+
     /// Calls `ask` with the decider and the subject of the request. Returns none if access is not controlled.
     pub(crate) fn ask<T>(&self, node: &ApiHandle, ask: impl FnOnce(&Decider<'_>, &Subject) -> T) -> Option<T> {
         let (principal, (_, subject, environment)) = (self.principal.as_ref()?, self.request.as_ref()?);

@@ -47,6 +47,8 @@ pub(super) fn add_path(details: &mut Details, route: &Route, path: &HashMap<Stri
         ("/{reader}", "reader", "reader"),
         ("/{destination}", "destination", "destination"),
         ("/{dashboard}", "dashboard", "dashboard"),
+        ("/{removal}", "removal", "removal"),
+        ("/{version}", "version", "version"),
         ("/{node}", "node", "node"),
         ("/{shard}", "shard", "shard"),
     ];

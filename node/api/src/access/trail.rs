@@ -224,6 +224,7 @@ fn is_kept(endpoint: Endpoint) -> bool {
             | E::ShowUsage
             | E::ShowCostReport
             | E::Retention(_)
+            | E::Undo(_)
             | E::IngestRules(_)
             | E::Readers(_)
             | E::CreateChosenWorkspace

@@ -96,7 +96,7 @@ async fn show(node: &ApiHandle, workspace: &WorkspaceRecord) -> Result<Response,
 }
 
 /// Marks the URLs that have lost their credentials or their query, so that the text cannot be set again as it is.
-fn without_secrets(bytes: &[u8]) -> String {
+pub(super) fn without_secrets(bytes: &[u8]) -> String {
     let destinations = parse_tenant(bytes).map(|(destinations, _)| destinations).unwrap_or_default();
     let shortened: Vec<String> =
         destinations.iter().filter_map(|one| Some(one.public_url()).filter(|url| url != one.url.expose())).collect();

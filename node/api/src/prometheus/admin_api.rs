@@ -1,6 +1,7 @@
 //! Prometheus's `admin/tsdb`: deletes, and rewriting what they touch. Off unless `web.enable_admin_api` is set.
 
 use crate::ApiHandle;
+use crate::access::change;
 use crate::admin::limits_api::ensure_level;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
@@ -10,7 +11,8 @@ use meta::LEVEL_LONG_PATTERNS;
 use meta::state::WorkspaceRecord;
 use model::limits::SHORT_REGEX_BYTES_MAX;
 use std::sync::Arc;
-use storage::admin::{self, AdminError};
+use storage::admin::{AdminError, Selection};
+use storage::removals;
 
 /// Deletes what the series that match any of `match[]` hold between `start` and `end`, both included; by default all of time.
 ///
@@ -24,17 +26,18 @@ pub async fn delete_series(node: &Arc<ApiHandle>, workspace: &WorkspaceRecord, p
     if matcher_sets.iter().flatten().any(|matcher| matcher.regex().is_some() && matcher.value.len() > SHORT_REGEX_BYTES_MAX) {
         ensure_level(node, LEVEL_LONG_PATTERNS)?;
     }
-    admin::delete_series(node.storage(), &workspace.id, start_ms, end_ms, &matcher_sets).await.map_err(api_error)?;
+    let selection = Selection { matcher_sets: &matcher_sets, start_ms, end_ms };
+    removals::delete_series(node.storage(), &workspace.id, selection, change::author()).await.map_err(api_error)?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// Rewrites what deletes touch, on every replica; answers when all have done it.
+/// Makes the deletes final, and rewrites what they touch, on every replica; answers when all have done it.
 ///
 /// # Errors
 /// 503 unless enabled, or if a replica cannot do it now.
 pub async fn clean_tombstones(node: &Arc<ApiHandle>, workspace: &WorkspaceRecord) -> Result<Response, ApiError> {
     ensure_enabled(node)?;
-    admin::clean_tombstones(node.storage(), &workspace.id).await.map_err(api_error)?;
+    removals::clean_tombstones(node.storage(), &workspace.id, change::author()).await.map_err(api_error)?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
@@ -42,11 +45,12 @@ pub(crate) fn ensure_enabled(node: &ApiHandle) -> Result<(), ApiError> {
     if node.cluster().config().web.enable_admin_api { Ok(()) } else { Err(ApiError::new(ErrorType::Unavailable, "admin APIs disabled")) }
 }
 
-fn api_error(error: AdminError) -> ApiError {
+pub(crate) fn api_error(error: AdminError) -> ApiError {
     let error_type = match error {
         AdminError::Delete(_) => return ApiError::invalid_parameter("match[]", error),
         AdminError::NoWorkspace => ErrorType::NotFound,
-        AdminError::Unavailable { .. } => ErrorType::Unavailable,
+        AdminError::Refused { .. } => ErrorType::BadData,
+        AdminError::Unavailable { .. } | AdminError::Meta(_) => ErrorType::Unavailable,
     };
     ApiError::new(error_type, error)
 }

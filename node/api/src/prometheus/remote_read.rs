@@ -7,7 +7,6 @@ use crate::ApiHandle;
 use crate::http::asker::Asker;
 use crate::http::error::{ApiError, ErrorType, insert_retry_after, plain};
 use crate::http::extract::{ReadLimits, read_body};
-use crate::replacement::StoredLabelsOnly;
 use axum::body::Body;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use axum::http::request::Parts;
@@ -32,7 +31,8 @@ pub(super) async fn answer(node: &ApiHandle, workspaces: &Federation, request: R
         Err(error) => return error.into_response(),
     };
     let external = match super::compat::settings(node, workspaces).await {
-        Ok(_) if head.extensions.get::<StoredLabelsOnly>().is_some() => model::Labels::default(),
+        // `flotilla tool export` sends this for blocks.
+        Ok(_) if head.headers.get("x-external-labels").is_some_and(|value| value == "omit") => model::Labels::default(),
         Ok(settings) => settings.exported_labels(node.cluster().config()),
         Err(error) => return plain_error(&error),
     };

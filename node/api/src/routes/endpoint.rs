@@ -5,6 +5,7 @@ use super::forwarding::ForwardingEndpoint;
 use super::grants::GrantEndpoint;
 use super::operation::Operation;
 use super::pages::PageEndpoint;
+use super::undo::UndoEndpoint;
 
 /// What answers a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +37,7 @@ pub enum Endpoint {
     Ruler(RulerEndpoint),
     Import(ImportEndpoint),
     Retention(RetentionEndpoint),
+    Undo(UndoEndpoint),
     Backup(BackupEndpoint),
     Cold(ColdEndpoint),
     Cluster(ClusterEndpoint),

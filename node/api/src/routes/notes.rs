@@ -2,7 +2,7 @@
 
 use super::{
     BackupEndpoint as B, ClusterEndpoint as C, ColdEndpoint, DebugEndpoint, Endpoint, IngestRulesEndpoint, Operation as O, PageEndpoint,
-    PrometheusEndpoint, ReadEndpoint, RecoveryEndpoint, RulerEndpoint as R, Transport, UiEndpoint,
+    PrometheusEndpoint, ReadEndpoint, RecoveryEndpoint, RulerEndpoint as R, Transport, UiEndpoint, UndoEndpoint,
 };
 
 impl Endpoint {
@@ -22,7 +22,7 @@ impl Endpoint {
             Self::Ruler(R::Alertmanagers) => "Lists external Alertmanagers.",
             Self::Ruler(R::GetGroups) => "Returns YAML: `{}` for a workspace without rules, and 404 for a missing namespace or group.",
             Self::Ruler(R::PutGroup) => "Creates or replaces the one group in the body.",
-            Self::Ruler(R::PutNamespace) => "Creates or replaces the namespace with the rule file in the body.",
+            Self::Ruler(R::PutNamespace) => "Creates or replaces the namespace with the rule file in the body, or with a version.",
             Self::Ruler(R::DeleteGroups) => "A namespace is deleted with its last group.",
             Self::Ruler(R::MoveGroup) => "Renames a group or moves it to another namespace.",
             Self::Ruler(R::Backfill) => "Runs one batch of a backfill.",
@@ -60,6 +60,9 @@ impl Endpoint {
                 "Takes `workspace`, `as`, `start`, `end`, `skipDamaged`, `retention`, `skipExpired` and `disableCredentials`."
             }
             Self::Backup(B::Resume) => "Takes `skipDamaged`.",
+            Self::Undo(UndoEndpoint::UndoRemoval) => "Undoes a removal, and returns when all shards have done so.",
+            Self::Undo(UndoEndpoint::PurgeRemoval) => "Makes a removal final.",
+            Self::Undo(_) => "Shows only what the caller may read.",
             Self::Sts => "STS, which authenticates its own requests.",
             Self::Ui(UiEndpoint::Caller) => "Every principal has this action. Takes `workspace`.",
             Self::Ui(UiEndpoint::CheckAccess) => "Takes `principal`, `action`, `workspace` and `namespace`.",

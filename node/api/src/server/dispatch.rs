@@ -6,11 +6,11 @@ use super::data_plane::{self, Protocol};
 use crate::access::{self, Granted, Trail};
 use crate::admin::{
     active_api, audit_api, backup_api, blocked_api, ceilings_api, cluster_api, digest_api, ingest_api, limits_api, recovery_api,
-    retention_api,
+    retention_api, undo_api, versions_api,
 };
-use crate::http::error::plain;
+use crate::http::error::{ApiError, plain};
 use crate::http::params::Params;
-use crate::routes::Endpoint;
+use crate::routes::{Endpoint, UndoEndpoint};
 use crate::{ApiHandle, admin, amp, health, otlp, replacement, ui};
 use axum::body::Body;
 use axum::http::request::Parts;
@@ -30,6 +30,12 @@ pub(super) async fn dispatch(
     request: Request<Body>,
     trail: &mut Trail,
 ) -> Response {
+    let is_revert = path.contains_key("version") && !matches!(endpoint, Endpoint::Undo(_));
+    let request = if is_revert { Box::pin(versions_api::as_upload(node, endpoint, path, request)).await } else { Ok(request) };
+    let request = match request {
+        Ok(request) => request,
+        Err(error) => return error.into_response(),
+    };
     let handler = |request| handle(node, endpoint, path, granted, request, trail).boxed();
     super::memory::within_budget(node, endpoint, request, handler).await.into_response()
 }
@@ -61,6 +67,7 @@ async fn handle(
         E::PutLimits => limits_api::put(node, part("workspace"), &granted, request).await.into_response(),
         E::OtlpSettings => otlp::settings(node, part("workspace"), request).await.into_response(),
         E::Retention(endpoint) => retention_api::answer(node, endpoint, part("workspace"), &granted, request).await.into_response(),
+        E::Undo(endpoint) => Box::pin(undo(node, endpoint, path, &granted, request)).await.into_response(),
         E::IngestRules(endpoint) => ingest_api::answer(node, endpoint, part("workspace"), &granted, request).await.into_response(),
         E::Readers(endpoint) => {
             Box::pin(admin::readers_api::answer(node, endpoint, part("workspace"), part("dashboard"), request)).await.into_response()
@@ -109,6 +116,24 @@ async fn handle(
         E::Ready => ready(node, part("id"), request.into_parts().0).await,
         E::Healthy => health::healthy(),
         E::Metrics => health::metrics(node),
+    }
+}
+
+async fn undo(
+    node: &ApiHandle,
+    endpoint: UndoEndpoint,
+    path: &HashMap<String, String>,
+    granted: &Granted,
+    request: Request<Body>,
+) -> Result<Response, ApiError> {
+    let part = |name: &str| path.get(name).map_or("", String::as_str);
+    let id = part("workspace");
+    let uri = request.into_parts().0.uri;
+    match endpoint {
+        UndoEndpoint::ListRemovals => undo_api::list(node, id, granted).await,
+        UndoEndpoint::UndoRemoval | UndoEndpoint::PurgeRemoval => undo_api::decide(node, endpoint, id, uri.path()).await,
+        UndoEndpoint::ListVersions => versions_api::list(node, id, granted).await,
+        UndoEndpoint::GetVersion => versions_api::show(node, id, part("version"), granted).await,
     }
 }
 

@@ -4,7 +4,9 @@ use crate::ApiHandle;
 use crate::http::error::ApiError;
 use crate::http::extract::{ReadLimits, read_body};
 use crate::prometheus::delivery::{CHUNK_BYTES, charged};
-use crate::routes::{AlertmanagerEndpoint, ClusterEndpoint, Endpoint, PrometheusEndpoint, ReadEndpoint, ReadersEndpoint, RulerEndpoint};
+use crate::routes::{
+    AlertmanagerEndpoint, ClusterEndpoint, Endpoint, PrometheusEndpoint, ReadEndpoint, ReadersEndpoint, RulerEndpoint, UndoEndpoint,
+};
 use axum::body::{Body, HttpBody};
 use axum::http::Request;
 use axum::response::{IntoResponse, Response};
@@ -38,6 +40,7 @@ fn is_listing(endpoint: Endpoint) -> bool {
             | Endpoint::Ruler(RulerEndpoint::Rules | RulerEndpoint::GetGroups)
             | Endpoint::Readers(ReadersEndpoint::GetDashboard | ReadersEndpoint::ListDashboards | ReadersEndpoint::ListCostDashboards)
             | Endpoint::Cluster(ClusterEndpoint::ClusterShards)
+            | Endpoint::Undo(UndoEndpoint::GetVersion)
             | Endpoint::ShowAccess
             | Endpoint::AuditRecords
     )

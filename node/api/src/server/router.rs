@@ -114,7 +114,7 @@ fn missing_flag(changes: Changes, route: &Route, method: &Method) -> Option<&'st
         // It checks --web.enable-quit itself.
         Endpoint::Quit => None,
         // These check --web.enable-admin-api themselves.
-        _ if route.path.contains("/admin/tsdb/") => None,
+        _ if route.path.contains("/admin/tsdb/") || route.path.contains("/undo/deletes/") => None,
         _ if method.is_safe() || route.action.is_none_or(auth::Action::is_read) => None,
         _ => Some("access control, or --auth=off to allow all changes to anyone"),
     }
@@ -213,8 +213,10 @@ async fn admit(node: &Arc<ApiHandle>, route: &'static Route, path: &HashMap<Stri
     let response = match span::timed("authorize", node.gate().admit(node, route, path, request, &mut trail)).await {
         Ok((granted, request)) if trail.is_change() => {
             let owned = Arc::clone(node);
+            let author = granted.principal.as_ref().map(|principal| principal.arn(node.gate().home()).to_string());
             let change = access::change::run(node, path.clone(), trail, request, move |path, request, trail| {
-                Box::pin(async move { Box::pin(dispatch(&owned, route.endpoint, path, granted, request, trail)).await })
+                let serve = async move { Box::pin(dispatch(&owned, route.endpoint, path, granted, request, trail)).await };
+                Box::pin(access::change::AUTHOR.scope(author, serve))
             });
             return Box::pin(change).await;
         }

@@ -16,6 +16,7 @@ pub mod rule_groups;
 pub mod rules;
 pub mod status;
 pub mod targets;
+pub mod undo;
 pub mod workspace;
 
 use serde::{Deserialize, Serialize};

@@ -78,7 +78,9 @@ fn export(args: &ExportArgs, runtime: &Runtime, progress: &Progress) -> Result<(
     let now_ms = SystemClock::default().now_ms();
     let mut selection = args.selection.resolve(now_ms)?;
     let (start_ms, end_ms) = (selection.start_ms.ok_or(TransferError::NoStart)?, *selection.end_ms.get_or_insert(now_ms));
-    let reader = Reader { server: args.connection.server(progress)?, runtime, progress, selectors: selection.selectors() };
+    // An import of the blocks must find the same series.
+    let server = args.connection.server(progress)?.omitting_external_labels(args.format == Format::Blocks);
+    let reader = Reader { server, runtime, progress, selectors: selection.selectors() };
     if reader.selectors.len() > SELECTORS_MAX {
         return Err(TransferError::TooManySelectors { limit: SELECTORS_MAX });
     }

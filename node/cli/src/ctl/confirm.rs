@@ -3,7 +3,7 @@
 use super::alertmanager::{AlertmanagerArgs, AlertmanagerCommand};
 use super::rules::{RulesArgs, RulesCommand};
 use super::versioned::Tag;
-use super::{Caller, CtlError, RecoverData, apply, backup, cold, cost, forward, ingest_rules, recover, retention, rules};
+use super::{Caller, CtlError, RecoverData, apply, backup, cold, cost, forward, ingest_rules, recover, retention, rules, undo};
 use crate::args::{CtlArgs, CtlCommand};
 use api_types::cluster::{Node, NodeState};
 use api_types::status::Status;
@@ -46,7 +46,7 @@ fn replaced_tag(args: &CtlArgs) -> Tag {
 
 /// A script that was started from a terminal passes the terminal on. An interactive shell gives each command a process group of its own,
 /// and a script does not.
-fn is_typed_at_a_terminal() -> bool {
+pub(super) fn is_typed_at_a_terminal() -> bool {
     let is_in_script = getpgrp() != getpid() && std::fs::File::open("/dev/tty").is_ok();
     io::stdin().is_terminal() && io::stdout().is_terminal() && io::stderr().is_terminal() && !is_in_script
 }
@@ -62,6 +62,7 @@ fn loss(args: &CtlArgs, recover_data: RecoverData) -> Result<Option<String>, Ctl
         match &args.command {
             CtlCommand::Retention(command) => retention::loss(&Caller::new(args)?, command).await,
             CtlCommand::IngestRules(command) => ingest_rules::loss(&Caller::new(args)?, command).await,
+            CtlCommand::Undo(command) => undo::loss(&Caller::new(args)?, command).await,
             CtlCommand::Cost(command) => cost::loss(args, command).await,
             CtlCommand::Apply(command) => apply::loss(args, command).await,
             CtlCommand::Backup(command) => backup::loss(&Caller::new(args)?, command).await,

@@ -31,6 +31,8 @@ pub(super) fn show(command: &CtlCommand, data: &Value) -> Result<String, CtlErro
         | CtlCommand::Debug { .. }
         | CtlCommand::Forward(_)
         | CtlCommand::Targets(_)
+        | CtlCommand::Undo(_)
+        | CtlCommand::Versions(_)
         | CtlCommand::Dashboards(_)
         | CtlCommand::Cost(_) => lines(data),
         CtlCommand::Apply(_) => super::apply::show(data),

@@ -118,11 +118,21 @@ pub struct Fetched {
 /// No reachable node has the content.
 pub fn fetch<'a>(node: &'a ClusterHandle, definition: &'a Definition) -> BoxFuture<'a, Result<Fetched, ContentUnavailable>> {
     Box::pin(async move {
-        let data = match &definition.data {
+        let data = text_of(node, &definition.data).await?;
+        Ok(Fetched { data, version: definition.version, created_ms: definition.created_ms, modified_ms: definition.modified_ms })
+    })
+}
+
+/// Returns the text of a content, which is fetched from another node if necessary.
+///
+/// # Errors
+/// No reachable node has it.
+pub fn text_of<'a>(node: &'a ClusterHandle, content: &'a Content) -> BoxFuture<'a, Result<String, ContentUnavailable>> {
+    Box::pin(async move {
+        Ok(match content {
             Content::Inline(text) => text.clone(),
             Content::Detached(id) => String::from(&*find(node, id).await.ok_or_else(|| ContentUnavailable { sha256: id.sha256.clone() })?),
-        };
-        Ok(Fetched { data, version: definition.version, created_ms: definition.created_ms, modified_ms: definition.modified_ms })
+        })
     })
 }
 
@@ -147,6 +157,7 @@ pub fn fetch_optional<'a>(
 pub fn inline<'a>(node: &'a ClusterHandle, record: &'a WorkspaceRecord) -> BoxFuture<'a, Result<WorkspaceRecord, ContentUnavailable>> {
     Box::pin(async move {
         let mut record = record.clone();
+        record.service.take_history();
         let definitions: Vec<&mut Definition> = record.service.definitions_mut().map(|(_, definition)| definition).collect();
         for definition in definitions {
             definition.data = Content::Inline(fetch(node, definition).await?.data);

@@ -96,6 +96,7 @@ fn needs_cluster_key(command: &MetaCommand) -> bool {
         MetaCommand::CreateWorkspace { .. }
             | MetaCommand::Serve { .. }
             | MetaCommand::Conditional { .. }
+            | MetaCommand::Tracked { .. }
             | MetaCommand::Scraper { .. }
             | MetaCommand::Access { .. }
             | MetaCommand::Backup { .. }

@@ -78,6 +78,7 @@ impl Database {
         tasks.spawn("keys that are to be gone", placement::keys::shred::run(Arc::clone(&self.placement)));
         tasks.spawn("checkpoint keeper", keeper::run(Arc::clone(&self.storage)));
         tasks.spawn("retention rules", storage::retention::run(Arc::clone(&self.storage)));
+        tasks.spawn("removals", storage::removals::run(Arc::clone(&self.storage)));
         tasks.spawn("cold cache", storage::cold::cache::run(Arc::clone(&self.storage)));
         tasks.spawn("cold tier", storage::cold::run(Arc::clone(&self.storage)));
         tasks.spawn("compactor", compactor::run(Arc::clone(&self.storage)));

@@ -10,6 +10,7 @@ mod control_groups;
 mod key_files;
 mod keys;
 mod loss;
+mod removals;
 mod restore;
 mod scale;
 mod scrapers;
@@ -87,6 +88,8 @@ impl MetaState {
             MetaCommand::Audit { .. } | MetaCommand::Usage { .. } => MetaResponse::None,
             MetaCommand::Serve { id, command, token, now_ms } => self.assigning_control_groups(|s| s.serve(id, command, token, now_ms)),
             MetaCommand::Conditional { change } => self.apply_conditional(*change),
+            MetaCommand::Tracked { origin, command } => self.apply_tracked(&origin, *command),
+            MetaCommand::Removal { id, origin, command } => self.change_removals(id, &origin, command),
             MetaCommand::Scraper { id, command, token, now_ms } => {
                 self.assigning_control_groups(|state| state.change_scraper(id, command, token, now_ms))
             }

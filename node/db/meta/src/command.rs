@@ -12,6 +12,7 @@ use super::disk::DiskReport;
 use super::keys::KeyCommand;
 use super::quotas::Quotas;
 use super::recovery::Decision;
+use super::removal::{ChangeOrigin, RemovalCommand};
 use super::scraper::ScraperCommand;
 use super::service::ServiceCommand;
 use super::state::{ChangeReason, Limits, ScaleReason, StoreReport};
@@ -237,6 +238,22 @@ pub enum MetaCommand {
         /// The command and its precondition.
         change: Box<super::conditional::Conditional>,
     },
+    /// Applies a user's change, and keeps what is needed to undo it. Requires [`LEVEL_UNDO`](super::LEVEL_UNDO).
+    Tracked {
+        /// Who asks.
+        origin: ChangeOrigin,
+        /// A command that has a [workspace](Self::served_workspace).
+        command: Box<MetaCommand>,
+    },
+    /// Lists or decides removals. Requires [`LEVEL_UNDO`](super::LEVEL_UNDO).
+    Removal {
+        /// The workspace.
+        id: String,
+        /// Who asks.
+        origin: ChangeOrigin,
+        /// The change.
+        command: RemovalCommand,
+    },
     /// Changes a scraper. Requires [`LEVEL_SCRAPERS`](super::LEVEL_SCRAPERS).
     Scraper {
         /// Its ID, which the proposer generates for a new one.
@@ -402,6 +419,18 @@ pub enum MetaCommand {
         /// What.
         command: UsageCommand,
     },
+}
+
+impl MetaCommand {
+    /// Returns the workspace of a [`Self::Serve`] command, which may be conditional.
+    #[must_use]
+    pub fn served_workspace(&self) -> Option<&str> {
+        match self {
+            Self::Serve { id, .. } => Some(id),
+            Self::Conditional { change } => change.command.served_workspace(),
+            _ => None,
+        }
+    }
 }
 
 #[cfg(test)]

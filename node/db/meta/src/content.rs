@@ -57,6 +57,26 @@ impl Content {
         if let Self::Inline(text) = self { Some(text) } else { None }
     }
 
+    /// Whether both have the same text.
+    #[must_use]
+    pub fn has_text_of(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Inline(text), Self::Detached(id)) | (Self::Detached(id), Self::Inline(text)) => {
+                text.len() == id.bytes && ContentId::of(text) == *id
+            }
+            _ => self == other,
+        }
+    }
+
+    /// Replaces an inline text by its ID, and returns both.
+    fn detach(&mut self) -> Option<(ContentId, String)> {
+        let Self::Inline(text) = self else { return None };
+        let text = std::mem::take(text);
+        let id = ContentId::of(&text);
+        *self = Self::Detached(id.clone());
+        Some((id, text))
+    }
+
     /// Returns the ID if the text is detached.
     #[must_use]
     pub fn id(&self) -> Option<&ContentId> {
@@ -65,7 +85,7 @@ impl Content {
 }
 
 impl WorkspaceRecord {
-    /// Returns the IDs of its detached contents.
+    /// Returns the IDs of the detached contents of its definitions.
     pub fn content_ids(&self) -> impl Iterator<Item = &ContentId> {
         self.service.definitions().filter_map(|(_, definition)| definition.data.id())
     }
@@ -75,7 +95,8 @@ impl MetaState {
     /// Returns the IDs of all detached contents.
     #[must_use]
     pub fn content_ids(&self) -> BTreeSet<&ContentId> {
-        self.workspaces.values().flat_map(WorkspaceRecord::content_ids).collect()
+        let versions = self.workspaces.values().flat_map(|record| &record.service.versions.list);
+        self.workspaces.values().flat_map(WorkspaceRecord::content_ids).chain(versions.filter_map(|version| version.content.id())).collect()
     }
 
     /// Replaces inline contents by their IDs if the cluster's level allows it, and returns them for the caller to store. Every replica
@@ -87,18 +108,18 @@ impl MetaState {
         let is_due = |workspace: &str, namespace: Option<&str>, definition: &Definition| {
             definition.data.inline().is_some() && (workspace, namespace) != (WorkspaceId::SYSTEM, Some(BUILT_IN_NAMESPACE))
         };
-        let has_due = |record: &&WorkspaceRecord| record.service.definitions().any(|(name, stored)| is_due(&record.id, name, stored));
+        let has_due = |record: &&WorkspaceRecord| {
+            record.service.definitions().any(|(name, stored)| is_due(&record.id, name, stored))
+                || record.service.versions.list.iter().any(|version| version.content.inline().is_some())
+        };
         let due: Vec<String> = self.workspaces.values().filter(has_due).map(|record| record.id.clone()).collect();
         let mut detached = Vec::new();
         for workspace in &due {
             let Some(record) = self.workspaces.get_mut(workspace) else { continue };
             for (_, definition) in record.service.definitions_mut().filter(|(name, stored)| is_due(workspace, *name, stored)) {
-                if let Content::Inline(text) = &mut definition.data {
-                    let id = ContentId::of(text);
-                    detached.push((id.clone(), std::mem::take(text)));
-                    definition.data = Content::Detached(id);
-                }
+                detached.extend(definition.data.detach());
             }
+            detached.extend(record.service.versions.list.iter_mut().filter_map(|version| version.content.detach()));
         }
         detached
     }
@@ -111,6 +132,7 @@ impl MetaState {
         self.workspaces.update_all(|record| {
             let before = older.workspaces.get(&record.id).map(|record| &record.service);
             let service = &mut record.service;
+            service.versions.list.retain(|version| version.content.id().is_none_or(|id| !lost.contains(id)));
             if service.alert_manager.as_ref().is_some_and(is_lost) {
                 service.alert_manager = before.and_then(|before| before.alert_manager.clone());
             }

@@ -16,6 +16,7 @@
 //! | [`ingest`] | ingest rules as they are stored |
 //! | [`otlp`] | how a workspace translates OpenTelemetry metrics |
 //! | [`retention`] | retention rules and their progress |
+//! | [`removal`], [`versions`] | the deletes and lowered retentions that can be undone, and earlier versions of the configuration |
 //! | [`cost_plan`] | the marks of the drop and retention rules that cost plans generate |
 //! | [`clock`] | jumps of cluster time, and the safe time by which data expires |
 //! | [`stop_lease`] | the one node that may stop next |
@@ -53,6 +54,7 @@ pub mod placement;
 pub mod precondition;
 pub mod quotas;
 pub mod recovery;
+pub mod removal;
 pub mod retention;
 pub mod scraper;
 pub mod service;
@@ -61,6 +63,7 @@ pub mod stop_lease;
 #[cfg(any(test, feature = "test-util"))]
 pub mod testing;
 pub mod usage;
+pub mod versions;
 
 pub use command::{MetaCommand, MetaResponse};
 pub use state::MetaState;
@@ -307,3 +310,6 @@ pub const LEVEL_DASHBOARD_ACTION: u32 = 11;
 
 /// The level from which policies and audit records can name `flotilla:ReadDiagnostics`.
 pub const LEVEL_DIAGNOSTICS_ACTION: u32 = 11;
+
+/// The level from which removals can be undone, and the configuration has versions.
+pub const LEVEL_UNDO: u32 = 12;

@@ -6,8 +6,10 @@ use super::gap::Gap;
 use super::grants::{ChangedAuthors, RuleAuthors};
 use super::ingest::IngestRecord;
 use super::otlp::OtlpSettings;
+use super::removal::Removals;
 use super::retention::{RetentionRecord, RetentionRule};
 use super::scraper::Scraper;
+use super::versions::ConfigVersions;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -81,6 +83,16 @@ pub struct ServiceRecord {
     /// How OpenTelemetry metrics are translated.
     #[serde(skip_serializing_if = "OtlpSettings::is_default")]
     pub otlp: OtlpSettings,
+    /// The deletes and lowered retentions of the last days. This and the next two are set from [`LEVEL_UNDO`](super::LEVEL_UNDO) on,
+    /// and are not in backups.
+    #[serde(skip_serializing_if = "Removals::is_unused")]
+    pub removals: Removals,
+    /// Earlier versions of its configuration.
+    #[serde(skip_serializing_if = "ConfigVersions::is_unused")]
+    pub versions: ConfigVersions,
+    /// The stores of `flotilla prometheus` that have a retention flag, each with its value.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub retention_flags_ms: Vec<(u64, i64)>,
 }
 
 /// A limit of the series that carry certain labels.
@@ -180,6 +192,13 @@ impl ServiceRecord {
         let namespaces = self.rules.iter_mut().map(|(name, definition)| (Some(name.as_str()), definition));
         let others = self.alert_manager.iter_mut().chain(self.scrapers.values_mut().map(|scraper| &mut scraper.definition));
         namespaces.chain(others.map(|definition| (None, definition)))
+    }
+
+    /// Removes and returns what only this cluster can undo, as a record that has nothing else.
+    pub fn take_history(&mut self) -> Self {
+        let removals = std::mem::take(&mut self.removals);
+        let versions = std::mem::take(&mut self.versions);
+        Self { removals, versions, retention_flags_ms: std::mem::take(&mut self.retention_flags_ms), ..Self::default() }
     }
 
     /// Whether a cost plan has generated any of its ingest rules or retention rules.

@@ -184,7 +184,8 @@ fn overdue(workspace: &WorkspaceRecord, now_ms: i64) -> Option<MetaCommand> {
     if let Some(pending) = workspace.pending.as_ref().filter(|pending| now_ms >= pending.decide_by_ms) {
         return Some(MetaCommand::AbortScale { id, rev: pending.generation.rev });
     }
-    let before_ms = now_ms.saturating_sub(workspace.limits.retention_ms).saturating_sub(RETIRE_MARGIN_MS);
+    let retention_ms = workspace.kept_retention_ms().max(workspace.service.removals.refillable_retention_ms(now_ms));
+    let before_ms = now_ms.saturating_sub(retention_ms).saturating_sub(RETIRE_MARGIN_MS);
     let taken = Vec::new();
     workspace.generations.get(1).filter(|next| next.from_ms <= before_ms).map(|_| MetaCommand::RetireGenerations { id, before_ms, taken })
 }

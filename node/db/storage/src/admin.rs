@@ -1,11 +1,12 @@
 //! Deletes and what is left of them on disk: brought to every shard of a workspace, done when all have done it (`invariants.md` C8, C14).
 
-use crate::StorageHandle;
 use crate::read::fragment_service::{KnownMap, ready};
 use crate::read::scatter::{sets_from_wire, sets_to_wire, shards_in_range};
 use crate::shard::LocalShard;
+use crate::{StorageHandle, removals};
 use base::task;
 use bytes::Bytes;
+use cluster::meta_client::{MetaError, newest};
 use cluster::peers::{header, request};
 use futures::future::{BoxFuture, join_all, try_join_all};
 use model::planted::{self, Bug};
@@ -30,6 +31,8 @@ const DELETE_BUDGET: Duration = Duration::from_secs(30);
 const ATTEMPT_MAX: Duration = Duration::from_secs(10);
 /// How long a change of shards waits for all of them.
 const BARRIER_BUDGET: Duration = Duration::from_secs(15);
+/// How long a request waits for all shards to follow an undo or a purge.
+const FOLLOW_BUDGET: Duration = Duration::from_secs(10);
 /// How long a write waits for the HA election of another shard.
 const ELECTION_BUDGET: Duration = Duration::from_secs(3);
 /// How long replicas may take to rewrite what deletes touch.
@@ -47,6 +50,15 @@ pub enum AdminError {
     /// The delete cannot be an entry.
     #[error(transparent)]
     Delete(#[from] DeleteError),
+    /// The meta group has not answered.
+    #[error(transparent)]
+    Meta(#[from] MetaError),
+    /// The change would exceed a ceiling of the workspace.
+    #[error("{reason}")]
+    Refused {
+        /// Which ceiling.
+        reason: String,
+    },
     /// A shard, or a replica of it, did not do it in time; others may have.
     #[error("shard {shard} is unavailable: {reason}")]
     Unavailable {
@@ -68,12 +80,25 @@ struct Asked<'a> {
     end_ms: Timestamp,
     series: &'a [u32],
     ha_cluster: &'a str,
+    removal: Option<u64>,
+    meta_revision: u64,
 }
 
 impl<'a> Asked<'a> {
     /// A request about all times, without matchers.
     fn new(workspace: &'a str, known_revision: u64, kind: admin_request::Kind) -> Self {
-        Self { workspace, known_revision, kind, matcher_sets: &[], start_ms: i64::MIN, end_ms: i64::MAX, series: &[], ha_cluster: "" }
+        Self {
+            workspace,
+            known_revision,
+            kind,
+            matcher_sets: &[],
+            start_ms: i64::MIN,
+            end_ms: i64::MAX,
+            series: &[],
+            ha_cluster: "",
+            removal: None,
+            meta_revision: 0,
+        }
     }
 
     fn message(&self, node: &StorageHandle, shard: ShardId, left: Duration) -> AdminRequest {
@@ -88,6 +113,8 @@ impl<'a> Asked<'a> {
             end_ms: self.end_ms,
             series: self.series.to_vec(),
             ha_cluster: self.ha_cluster.to_owned(),
+            removal: self.removal,
+            meta_revision: self.meta_revision,
         }
     }
 
@@ -103,20 +130,39 @@ impl<'a> Asked<'a> {
     }
 }
 
-/// Deletes what the series that satisfy any of the sets hold from `start_ms` to `end_ms`, as far as it was written before the call.
-/// Every read that begins after it returns sees the delete.
+/// The samples that a delete selects.
+#[derive(Clone, Copy, Debug)]
+pub struct Selection<'a> {
+    /// A series has to satisfy one of the sets.
+    pub matcher_sets: &'a [Vec<Matcher>],
+    /// The first timestamp.
+    pub start_ms: Timestamp,
+    /// The last timestamp.
+    pub end_ms: Timestamp,
+}
+
+impl Selection<'_> {
+    /// Checks that it fits into an entry.
+    pub(crate) fn check(&self) -> Result<(), DeleteError> {
+        let matcher_sets = self.matcher_sets.to_vec();
+        tsdb::entry::delete(&Delete { known_revision: 0, first_ms: self.start_ms, last_ms: self.end_ms, matcher_sets }).map(drop)
+    }
+}
+
+/// Deletes the selected samples that were written before the call. Every read that begins after it returns sees the delete. With the ID
+/// of a `removal`, they stay stored until that is final.
 ///
 /// # Errors
 /// See [`AdminError`]; some shards may have deleted their share.
 pub fn delete_series<'a>(
     node: &'a Arc<StorageHandle>,
     workspace: &'a str,
-    start_ms: Timestamp,
-    end_ms: Timestamp,
-    matcher_sets: &'a [Vec<Matcher>],
+    selection: Selection<'a>,
+    removal: Option<u64>,
 ) -> BoxFuture<'a, Result<(), AdminError>> {
     Box::pin(async move {
-        tsdb::entry::delete(&Delete { known_revision: 0, first_ms: start_ms, last_ms: end_ms, matcher_sets: matcher_sets.to_vec() })?;
+        selection.check()?;
+        let Selection { matcher_sets, start_ms, end_ms } = selection;
         let deadline = Instant::now() + DELETE_BUDGET;
         let mut done: BTreeSet<ShardId> = BTreeSet::new();
         for attempt in 0.. {
@@ -124,7 +170,7 @@ pub fn delete_series<'a>(
             let known = node.cluster().meta().workspace(workspace).ok_or(AdminError::NoWorkspace)?;
             let known_revision = known.record.decided_rev;
             let kind = admin_request::Kind::Delete;
-            let asked = Asked { matcher_sets, start_ms, end_ms, ..Asked::new(workspace, known_revision, kind) };
+            let asked = Asked { matcher_sets, start_ms, end_ms, removal, ..Asked::new(workspace, known_revision, kind) };
             let mut meant = shards_in_range(&known.record, start_ms, end_ms);
             if planted::is(Bug::DeleteByNewestMap) {
                 meant.retain(|shard| known.record.current_shards().contains(&shard.0));
@@ -194,6 +240,21 @@ pub(crate) async fn ha_election(
 ) -> Result<Option<Bytes>, AdminError> {
     let asked = Asked { ha_cluster, ..Asked::new(workspace, 0, admin_request::Kind::HaElection) };
     Ok(ask_until(node, &asked, shard, Instant::now() + ELECTION_BUDGET).await?.ha_election)
+}
+
+/// Waits until all shards of a workspace have followed the removals that were decided before the call. Requires feature level 12.
+///
+/// # Errors
+/// The first shard that has not followed in time. It follows as soon as it has a leader.
+pub fn await_removals<'a>(node: &'a Arc<StorageHandle>, workspace: &'a str) -> BoxFuture<'a, Result<(), AdminError>> {
+    Box::pin(async move {
+        let meta = newest(node.cluster()).await?;
+        let record = meta.workspaces.get(workspace).ok_or(AdminError::NoWorkspace)?;
+        let asked = Asked { meta_revision: meta.revision, ..Asked::new(workspace, 0, admin_request::Kind::FollowRemovals) };
+        let deadline = Instant::now() + FOLLOW_BUDGET;
+        let shards = shards_in_range(record, i64::MIN, i64::MAX);
+        try_join_all(shards.into_iter().map(|shard| ask_until(node, &asked, shard, deadline))).await.map(drop)
+    })
 }
 
 /// Asks the shard's leader until it answers, or until the deadline.
@@ -303,7 +364,8 @@ pub fn serve<'a>(node: &'a Arc<StorageHandle>, request: &'a AdminRequest, left: 
                 }
                 let known_revision = request.known_revision;
                 let delete = Delete { known_revision, first_ms: request.start_ms, last_ms: request.end_ms, matcher_sets };
-                let payload = tsdb::entry::delete(&delete).map_err(|e| Status::invalid_argument(e.to_string()))?;
+                let payload = request.removal.map_or_else(|| tsdb::entry::delete(&delete), |id| tsdb::entry::undoable_delete(id, &delete));
+                let payload = payload.map_err(|e| Status::invalid_argument(e.to_string()))?;
                 let status = local.group.status();
                 if !status.is_leader {
                     return Err(Status::unavailable("the replica is not the leader"));
@@ -343,6 +405,17 @@ pub fn serve<'a>(node: &'a Arc<StorageHandle>, request: &'a AdminRequest, left: 
                 let told = told.map_err(|e| Status::unavailable(e.to_string()))?.map_err(|e| Status::unavailable(e.to_string()))?;
                 let series = told.into_iter().map(|(series, newest_ms)| SeriesNewest { series, newest_ms }).collect();
                 Ok(AdminReply { newest_ms, series, ha_election: None })
+            }
+            admin_request::Kind::FollowRemovals => {
+                let deadline = Instant::now() + left;
+                ready(node, &local, KnownMap::ANY, deadline).await.map_err(|e| Status::unavailable(e.to_string()))?;
+                while !removals::has_followed(node, &local, request.meta_revision) {
+                    if Instant::now() + PAUSE >= deadline {
+                        return Err(Status::unavailable("it has not applied the decision yet"));
+                    }
+                    tokio::time::sleep(PAUSE).await;
+                }
+                Ok(AdminReply::default())
             }
             admin_request::Kind::HaElection => {
                 ready(node, &local, KnownMap::ANY, Instant::now() + left).await.map_err(|e| Status::unavailable(e.to_string()))?;

@@ -14,6 +14,7 @@ pub mod metrics;
 pub mod read;
 pub mod reconcile;
 pub mod remains;
+pub mod removals;
 pub mod retention;
 pub mod shard;
 

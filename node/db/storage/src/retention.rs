@@ -7,7 +7,7 @@ pub mod size;
 #[cfg(test)]
 mod tests;
 
-use crate::admin::{self, AdminError};
+use crate::admin::{self, AdminError, Selection};
 use crate::{StorageHandle, metrics};
 use cluster::meta_client::{MetaError, newest, propose};
 use futures::future::BoxFuture;
@@ -89,8 +89,9 @@ async fn carry_out(node: &Arc<StorageHandle>, id: &str, record: &RetentionRecord
     // This node may have lost its leadership, and the rule may have been removed since.
     let meta = newest(node.cluster()).await?;
     let workspace = meta.workspaces.get(id).filter(|workspace| workspace.service.retention_rules.contains(record));
-    let Some((first_ms, last_ms)) = workspace.and_then(|workspace| due(&meta, workspace, record, now_ms)) else { return Ok(()) };
-    admin::delete_series(node, id, first_ms, last_ms, &[record.rule.compile()?]).await?;
+    let Some((start_ms, last_ms)) = workspace.and_then(|workspace| due(&meta, workspace, record, now_ms)) else { return Ok(()) };
+    let removal = workspace.and_then(|workspace| workspace.service.removals.of_rule(&record.rule.matchers));
+    admin::delete_series(node, id, Selection { matcher_sets: &[record.rule.compile()?], start_ms, end_ms: last_ms }, removal).await?;
     let command = ServiceCommand::AdvanceRetention { from: record.clone(), deleted_before_ms: last_ms + 1 };
     propose(node.cluster(), MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms }).await?;
     tracing::info!(workspace = id, selector = record.rule.selector, before_ms = last_ms + 1, "expired samples deleted");

@@ -326,6 +326,8 @@ impl ClusterConfig {
 pub struct StorageConfig {
     /// How long samples are kept; more than 0, and no shorter than the windows of [`LimitsConfig`].
     pub retention: Duration,
+    /// How long a removal of samples can be undone.
+    pub undo_window: Duration,
     /// Budget of all storage memory of the process, in bytes.
     pub memory_bytes: u64,
     /// File of the key under which everything is encrypted; without one nothing is.

@@ -9,9 +9,10 @@ use api::ApiHandle;
 use api::server::router::Shared;
 use base::config::Replacement;
 use cluster::meta_client::{MetaError, propose};
+use meta::removal::RemovalCommand;
 use meta::retention::DAY_MS;
 use meta::service::ServiceCommand;
-use meta::{MetaCommand, MetaResponse};
+use meta::{LEVEL_UNDO, MetaCommand, MetaResponse};
 use model::Timestamp;
 use model::time::format_time;
 use rules::ImportedHistory;
@@ -21,6 +22,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
+use storage::admin::AdminError;
+use storage::removals;
 
 /// The stages before the last one reach back at least this many days from the end of the blocks.
 const STAGE_DAYS: [i64; 2] = [1, 7];
@@ -28,6 +31,7 @@ const STAGE_DAYS: [i64; 2] = [1, 7];
 const EXIT_INCOMPLETE: i32 = 3;
 const IMPORTING: &str = "the samples of Prometheus are being imported, so queries may lack history, and the rules that need it are skipped";
 const PAUSE: Duration = Duration::from_millis(250);
+const REPORT_PAUSE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
 enum TakeoverError {
@@ -35,6 +39,8 @@ enum TakeoverError {
     Io(#[from] io::Error),
     #[error("the storage settings were not applied: {0}")]
     Meta(#[from] MetaError),
+    #[error("the retention was not applied: {0}")]
+    Retention(#[from] AdminError),
     #[error("the storage settings were not applied: {reason}")]
     Refused { reason: String },
     #[error("the import has ended with {status}")]
@@ -71,13 +77,15 @@ async fn take_over(node: &ApiHandle, shared: &Shared, replacement: &Replacement)
         }
     };
     let limits = &workspace.record.limits;
-    let retention_ms = replacement.retention_ms.unwrap_or(limits.retention_ms);
+    let is_reported = node.cluster().meta().get().level >= LEVEL_UNDO;
+    // Another node may have a longer flag, so only a report can lower the retention.
+    let raised_ms = replacement.retention_ms.filter(|flag_ms| !is_reported && *flag_ms > limits.retention_ms);
     // The node's own scrapes can arrive out of order after an outage, so the file only extends the default window.
     let default_window_ms = model::time::millis(node.cluster().config().limits.out_of_order_window);
     let window_ms = replacement.out_of_order_window_ms.map_or(limits.out_of_order_window_ms, |ms| ms.max(default_window_ms));
-    if retention_ms != limits.retention_ms || window_ms != limits.out_of_order_window_ms {
+    if raised_ms.is_some() || window_ms != limits.out_of_order_window_ms {
         let command = ServiceCommand::Configure {
-            retention_ms: Some(retention_ms),
+            retention_ms: raised_ms,
             out_of_order_window_ms: Some(window_ms),
             late_window_ms: None,
             rule_query_offset_s: None,
@@ -85,7 +93,8 @@ async fn take_over(node: &ApiHandle, shared: &Shared, replacement: &Replacement)
         };
         configure(node, id, command, now_ms).await?;
     }
-    imported.set_retention(retention_ms);
+    let reported_ms = if is_reported { Some(report_retention(node, replacement).await?) } else { None };
+    imported.set_retention(reported_ms.or(raised_ms).unwrap_or(limits.retention_ms));
     let due: Vec<_> = DirectoryPart::ALL.into_iter().filter(|part| imported.is_due(*part)).collect();
     let mut result = Ok(());
     for part in &due {
@@ -100,6 +109,32 @@ async fn take_over(node: &ApiHandle, shared: &Shared, replacement: &Replacement)
         tracing::info!("the import has ended; the files of Prometheus are unchanged, and are no longer read");
     }
     if imported.has_loss() { Err(TakeoverError::Incomplete { record: imported.into_path() }) } else { Ok(()) }
+}
+
+/// Tells the cluster this node's retention flag, and returns the retention that applies.
+async fn report_retention(node: &ApiHandle, replacement: &Replacement) -> Result<i64, AdminError> {
+    let cluster = node.cluster();
+    let origin = removals::origin(cluster, Some(format!("node {}", cluster.config().node.name)));
+    let command = RemovalCommand::ReportRetention { store: cluster.store_id().0, retention_ms: replacement.retention_ms };
+    Ok(removals::change(cluster, &cluster.config().scrape.workspace, origin, command).await?.limits.retention_ms)
+}
+
+/// Reports the retention flag as soon as the cluster can take it, unless it has it already.
+pub(super) async fn report_retention_after_upgrade(node: &ApiHandle, replacement: &Replacement) {
+    loop {
+        let meta = node.cluster().meta().get();
+        let Some(workspace) = meta.workspaces.get(&node.cluster().config().scrape.workspace) else { return };
+        if meta.retention_flags(workspace).get(&node.cluster().store_id().0).copied() == replacement.retention_ms {
+            return;
+        }
+        if meta.level >= LEVEL_UNDO {
+            match report_retention(node, replacement).await {
+                Ok(_) | Err(AdminError::Refused { .. }) => return,
+                Err(error) => tracing::warn!(%error, "the retention flag is not applied yet"),
+            }
+        }
+        tokio::time::sleep(REPORT_PAUSE).await;
+    }
 }
 
 async fn configure(node: &ApiHandle, id: &str, command: ServiceCommand, now_ms: i64) -> Result<(), TakeoverError> {

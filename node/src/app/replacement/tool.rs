@@ -1,13 +1,12 @@
 //! Runs `flotilla tool` in a child process, against a listener on the loopback interface that exists only meanwhile.
 
 use api::ApiHandle;
-use api::replacement::StoredLabelsOnly;
 use api::server::router::{self, Shared};
 use api::server::serve::{ServeLimits, serve};
+use axum::Router;
 use axum::extract::Request;
 use axum::http::{StatusCode, header::AUTHORIZATION};
 use axum::middleware::map_request;
-use axum::{Extension, Router};
 use base::config::Address;
 use base::host::{Host, System};
 use std::ffi::OsString;
@@ -33,7 +32,7 @@ pub(super) async fn run(node: &ApiHandle, shared: &Shared, tool: &'static str, a
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["tool", tool, "--workspace", &config.scrape.workspace]);
     command.arg(format!("--url=http://{}", listener.local_addr()?)).args(arguments);
-    let mut routes = router::build(shared.clone()).layer(Extension(StoredLabelsOnly));
+    let mut routes = router::build(shared.clone());
     if !node.gate().is_on() {
         let token = cluster::identity::random_hex();
         routes = require_token(routes, &token);

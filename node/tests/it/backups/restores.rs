@@ -139,6 +139,7 @@ async fn the_gap_of_a_stopped_restore_is_reported_through_backups_until_it_is_ac
     assert!(operator.has_gaps(&early).await);
     for workspace in [&copy, &early] {
         operator.succeed(Method::PATCH, &format!("/workspaces/{workspace}/configuration"), r#"{"retentionPeriodInDays":1}"#).await;
+        operator.ctl(&format!("undo --workspace {workspace} 1 --purge")).unwrap();
     }
     eventually_async("retention ends the gap", || async { (!operator.has_gaps(&early).await).then_some(()) }).await;
     assert!(operator.has_gaps(&copy).await, "this gap reaches into the retention period");

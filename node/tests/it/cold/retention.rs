@@ -57,7 +57,7 @@ async fn cold_days_return_and_the_last_backup_from_before_is_kept() {
 #[ignore = "slow"]
 async fn c8_cold_days_of_an_earlier_generation_return() {
     let store = tempdir().unwrap();
-    let mut site = ColdCluster::plan(1, &store, &["--cold.delete-after=7d", "--cluster.scale-lead=2s"]);
+    let mut site = ColdCluster::plan(1, &store, &["--cold.delete-after=7d", "--cluster.scale-lead=2s", "--storage.undo-window=0s"]);
     let clock = ShiftedClock::new(site.dir.path());
     site.env = clock.env.to_vec();
     clock.set(0);

@@ -130,7 +130,7 @@ pub(crate) fn path_of(route: &Route, workspace: &str) -> String {
     let arn = format!("arn:aws:aps:us-east-1:000000000000:workspace/{workspace}");
     let filled =
         route.path.replace("{workspace}", workspace).replace("{*resource}", &arn).replace("/pprof/profile", "/pprof/profile?seconds=1");
-    ["name", "page", "dashboard", "id", "scraper", "detector", "node", "shard", "command"]
+    ["name", "page", "dashboard", "id", "scraper", "detector", "node", "shard", "command", "removal", "version"]
         .iter()
         .fold(filled, |path, part| path.replace(&format!("{{{part}}}"), "7"))
 }

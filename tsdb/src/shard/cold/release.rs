@@ -81,7 +81,7 @@ impl Shard {
             indexed => indexed?,
         };
         let mut missing = &indexed - series;
-        for tombstone in self.hidden().0.meeting(first_ms, last_ms).iter() {
+        for tombstone in self.hidden().0.meeting(first_ms, last_ms).iter().filter(|tombstone| tombstone.is_final()) {
             if !missing.is_empty() {
                 missing -= view.select(&tombstone.matchers, first_ms, last_ms)?;
             }

@@ -90,6 +90,8 @@ pub(super) struct Existing<'a> {
     stored: &'a [(EncodedPage, u64)],
     samples: Samples,
     found: Vec<(Timestamp, Content)>,
+    /// The same with their [ranks](Deleted::rank), until they are sorted.
+    ranked: Vec<(Timestamp, i64, Content)>,
 }
 
 impl<'a> Existing<'a> {
@@ -117,8 +119,7 @@ impl<'a> Existing<'a> {
         self.chunks.is_empty() && self.stored.is_empty()
     }
 
-    /// Returns the samples from `from_ms` to `to_ms` that are not deleted, sorted by time. A sample that is both in the head and in a
-    /// part comes twice.
+    /// Returns the samples from `from_ms` to `to_ms` that are not deleted, sorted by time.
     pub(super) fn within(
         &mut self,
         from_ms: Timestamp,
@@ -127,15 +128,16 @@ impl<'a> Existing<'a> {
         coder: &mut PageCoder,
         content_of: fn(&Value) -> Content,
     ) -> Result<&[(Timestamp, Content)], Corruption> {
-        let Self { chunks, stored, samples, found, .. } = self;
+        let Self { chunks, stored, samples, found, ranked, .. } = self;
         found.clear();
         let overlaps = |first_ms: Timestamp, last_ms: Timestamp| first_ms <= to_ms && from_ms <= last_ms;
         let mut collect = |samples: &mut Samples, log_index: u64| {
             let is_visible = |t: Timestamp| overlaps(t, t) && deleted.before(t) <= log_index;
             let floats = samples.ts.iter().zip(&samples.values).filter(|(t, _)| is_visible(**t));
-            found.extend(floats.map(|(t, value)| (*t, Content::Float(value.to_bits()))));
+            let rank = deleted.rank(log_index);
+            ranked.extend(floats.map(|(t, value)| (*t, rank, Content::Float(value.to_bits()))));
             let records = samples.records.iter().filter(|record| is_visible(record.timestamp_ms));
-            found.extend(records.map(|record| (record.timestamp_ms, content_of(&record.value))));
+            ranked.extend(records.map(|record| (record.timestamp_ms, rank, content_of(&record.value))));
             samples.clear();
         };
         for (stored, log_index) in stored.iter().filter(|(stored, _)| overlaps(stored.first_ms, stored.last_ms)) {
@@ -146,7 +148,9 @@ impl<'a> Existing<'a> {
             chunk.decode(samples)?;
             collect(samples, *log_index);
         }
-        found.sort_by_key(|(t, _)| *t);
+        ranked.sort_by_key(|(t, rank, _)| (*t, *rank));
+        ranked.dedup_by_key(|(t, ..)| *t);
+        found.extend(ranked.drain(..).map(|(t, _, content)| (t, content)));
         Ok(found)
     }
 }

@@ -33,10 +33,18 @@ impl Shard {
             let pages = series.pages.iter().map(EncodedPage::copy_of).collect();
             let mut head = self.head.write();
             let slot = head.slot_of_sid(sid_of(series)).expect("only apply removes a series from its slot");
+            let deleted = state.tombstones.at(last.last_ms, || self.labels_in_head(&head, slot));
+            let is_last_hidden = deleted.before(last.last_ms) > log_index;
+            if !deleted.is_empty() {
+                head.note_deleted(slot);
+            }
             pending.page_bytes += head.change(slot, |line| {
                 let before = line.bytes();
                 // This also restores the value of the newest sample, which a replica loses with the parts of a cold day.
                 line.import(pages, last_content, log_index);
+                if is_last_hidden {
+                    line.delete(last.last_ms, last.last_ms);
+                }
                 line.bytes().saturating_sub(before)
             });
             replay += REPLAY_PER_SERIES + REPLAY_PER_PAGE * series.pages.len() as u32;

@@ -3,6 +3,7 @@
 mod bucket;
 mod encoding;
 mod random;
+mod undo;
 mod world;
 
 use super::import::{imports, marked_imports, mixed_run};
@@ -316,7 +317,9 @@ fn c2_an_expired_cold_day_is_hidden_for_the_grace_period_and_returns_without_its
     let retain = |world: &mut World, retention_ms: i64| {
         let limits = Limits { version: world.next_index(), retention_ms, ..world.leader().limits() };
         world.apply(&entry::set_limits(&limits));
-        while let Some(payload) = world.leader().expiry_entry(world.now_ms(), world.now_ms(), Some(2 * HOUR)) {
+        while let Some(payload) =
+            world.leader().expiry_entry(world.now_ms(), world.now_ms(), ExpiryDelay { cold_grace_ms: Some(2 * HOUR), kept_retention_ms: 0 })
+        {
             world.apply_cold(&payload);
         }
     };

@@ -97,7 +97,7 @@ impl Writer<'_> {
         self.gap_change = None;
         let (Some(series), Some(line)) = (head.series(slot), head.line(slot)) else { return Ok(false) };
         // Replicas need not agree on a sample of a day that retention has dropped.
-        let newest = known_newest(state, line).filter(|(newest_ms, _)| *newest_ms >= state.dropped_before_ms);
+        let newest = known_newest(state, line).filter(|(newest_ms, _)| *newest_ms >= state.known_from_ms());
         let t = sample.timestamp_ms;
         let owner = state.kept.owner(series.sid, sender.replica);
         let offer = SeriesOffer { head, slot, sid: series.sid, placement: series.placement, newest, sample };

@@ -122,7 +122,7 @@ impl Writer<'_> {
     fn stored_near(&mut self, state: &Replicated, sender: HaSender, offer: SeriesOffer<'_>, at_ms: Timestamp) -> Result<Newest, Fault> {
         let is_near = at_ms.abs_diff(offer.sample.timestamp_ms) < sender.times.scrape_ms.unsigned_abs();
         // Replicas need not agree on a sample of a day that retention has dropped.
-        let is_read = is_near && at_ms >= state.dropped_before_ms;
+        let is_read = is_near && at_ms >= state.known_from_ms();
         Ok(Some((at_ms, if is_read { self.late.find(state, offer.head, offer.slot, at_ms)? } else { None })))
     }
 }

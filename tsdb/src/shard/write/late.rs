@@ -2,7 +2,7 @@
 
 use crate::entry::{SeriesRef, WriteRows};
 use crate::error::Corruption;
-use crate::head::{Decoded, Head};
+use crate::head::{Decoded, Head, Line, Series};
 use crate::record::{Content, Item};
 use crate::shard::Shard;
 use crate::shard::apply::Fault;
@@ -37,7 +37,16 @@ impl<'a> LateLookups<'a> {
             return Ok(None);
         }
         let (series, line) = head.series(slot).zip(head.line(slot)).expect("only apply removes a series from its slot");
-        let deleted_before = state.tombstones.before(t, || self.shard.labels_of_series(series));
+        for since in state.tombstones.at(t, || self.shard.labels_of_series(series)).search_order(t) {
+            if let Some(found) = self.find_since(series, line, t, since)? {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Looks a sample up among what entry `deleted_before` or a later one wrote.
+    fn find_since(&mut self, series: Series<'_>, line: &Line, t: Timestamp, deleted_before: u64) -> Result<Option<Content>, Fault> {
         if let Some(found) = settled(line.find(t, deleted_before, &mut self.scratch)?) {
             return Ok(found);
         }

@@ -8,6 +8,7 @@ import { setParams } from "../../lib/url";
 import { Forwarding } from "./Forwarding";
 import { LimitsSection } from "./LimitsSection";
 import { Settings } from "./Settings";
+import { Removals, Versions } from "./Undo";
 import { UsageStats } from "./UsageStats";
 import { WorkspaceList } from "./WorkspaceList";
 
@@ -74,6 +75,8 @@ function Details({ name }: { name: string }) {
         {may("aps:GetWorkspaceLimits") && <LimitsSection />}
       </SimpleGrid>
       {may("aps:QueryMetrics") && !restrictedActions?.includes("aps:QueryMetrics") && <Forwarding />}
+      {may("aps:DescribeWorkspace") && <Removals />}
+      {may("aps:DescribeWorkspace") && <Versions />}
       <div>{deletion}</div>
     </>
   );

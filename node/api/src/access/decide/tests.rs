@@ -216,7 +216,9 @@ proptest! {
             // A token that leaves out the restricted actions does not lift the restriction.
             _ => World::new(&statements, Some(&[rest])),
         };
-        for route in of_workspaces().filter(|route| !is_without_series(route)) {
+        // These decide on each entry as on a request to the route of its current form.
+        let is_history = |route: &Route| matches!(route.endpoint, Endpoint::Undo(_)) && route.action == Some(Action::DescribeWorkspace);
+        for route in of_workspaces().filter(|route| !is_without_series(route) && !is_history(route)) {
             let verdict = world.decide(route, "w", "n");
             let scope = if route.action.is_some_and(Action::is_read) { &verdict.reads } else { &verdict.writes };
             prop_assert!(!verdict.is_allowed() || scope.to_string() == "{team=\"a\"}", "{:?} {}", route.methods, route.path);
@@ -305,7 +307,7 @@ fn a_deny_of_queries_or_writes_closes_the_routes_that_store_rules() {
         Endpoint::Ruler(_) => route.action == Some(Action::PutRulerConfig) && route.path.contains("{name}"),
         _ => matches!(route.action, Some(Action::CreateRuleGroupsNamespace | Action::PutRuleGroupsNamespace)),
     };
-    assert_eq!(of_workspaces().filter(|route| stores_rules(route)).count(), 14);
+    assert_eq!(of_workspaces().filter(|route| stores_rules(route)).count(), 15);
     for action in [Action::QueryMetrics, Action::RemoteWrite] {
         let world = World::new(&[allow(&["aps:*"]), statement("Deny", &[action.as_str()], WORKSPACE)], None);
         for route in of_workspaces().filter(|route| route.action != Some(action)) {
@@ -370,7 +372,7 @@ fn only_a_policy_that_names_system_changes_its_series() {
     let (everywhere, almost) = ([allow(&["aps:*"])], [statement("Allow", &["aps:*"], "arn:aws:aps:*:*:workspace/syste*")]);
     // These change how alerts are delivered, end a query, or are refused for `system` anyway.
     let harmless = "/alias /logging /logging/query /definition /mimir/api/v1/alerts /silences /silence/{id} /cancel /clean_tombstones \
-        /receivers/test /workspaces/{workspace} /anomalydetectors /anomalydetectors/{detector}";
+        /receivers/test /workspaces/{workspace} /anomalydetectors /anomalydetectors/{detector} /{version}/alertmanager";
     let worlds = [
         World::new(&everywhere, None),
         World::new(&everywhere, Some(&named)),
@@ -379,8 +381,9 @@ fn only_a_policy_that_names_system_changes_its_series() {
     ];
     for route in of_workspaces().filter(|route| !route.path.contains("/anomalydetectors/")) {
         let action = route.action.unwrap();
-        let is_open =
-            action.is_read() || action == Action::DeleteResourcePolicy || harmless.split_whitespace().any(|end| route.path.ends_with(end));
+        let is_open = action.is_read()
+            || matches!(action, Action::DeleteResourcePolicy | Action::CleanTombstones)
+            || harmless.split_whitespace().any(|end| route.path.ends_with(end));
         let allowed = worlds.each_ref().map(|world| world.decide(route, "system", "n").is_allowed());
         assert_eq!(
             [allowed[0], allowed[1], allowed[2] && !is_open, allowed[3]],

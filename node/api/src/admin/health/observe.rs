@@ -44,6 +44,7 @@ fn warnings(node: &ApiHandle, meta: &MetaState) -> Vec<String> {
         storage::conditions::warnings(node.storage(), meta, &|store| is_lost_disk(node, meta, store)),
         clock,
         node.replacement().warnings(),
+        crate::admin::undo_api::warnings(meta),
         recovery,
         crate::access::grants::warnings(node, meta),
         backup::health::warnings(node.cluster(), meta),
@@ -58,6 +59,7 @@ pub(crate) fn notes(node: &ApiHandle, meta: &MetaState, seen: &Observations) -> 
     notes.extend(rules::emergency::missing_webhook_note(node.cluster().config(), meta));
     notes.extend(layout::notes(meta));
     notes.extend(key_files::notes(meta));
+    notes.extend(crate::admin::undo_api::notes(meta));
     notes.extend(node.replacement().report().size_note.clone());
     notes.extend(assess::limit_notes(meta, seen));
     let advised = seen.differences.iter().filter(|difference| difference.setting.agreement == Agreement::Should);

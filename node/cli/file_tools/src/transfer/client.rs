@@ -70,6 +70,8 @@ pub(crate) struct Server {
     has_gaps: Arc<AtomicBool>,
     /// Whether a response has reported that it omits start timestamps which the workspace needs.
     omits_starts: Arc<AtomicBool>,
+    /// Whether remote reads ask for the stored labels only.
+    omits_external_labels: bool,
     progress: Progress,
 }
 
@@ -98,6 +100,7 @@ impl Server {
             base,
             retry_for,
             has_responded: Arc::default(),
+            omits_external_labels: false,
             has_gaps: Arc::default(),
             omits_starts: Arc::default(),
             progress: progress.clone(),
@@ -156,12 +159,18 @@ impl Server {
         self.retry(path, || self.json(request())).await
     }
 
+    /// Lets remote reads ask for the stored labels only, if `is_omitted`.
+    pub(crate) fn omitting_external_labels(self, is_omitted: bool) -> Self {
+        Self { omits_external_labels: is_omitted, ..self }
+    }
+
     /// Starts a streamed remote read. This and the iterator block, so they must not be used on the runtime.
     pub(crate) fn read(&self, runtime: &Handle, range: &TimeRange, matchers: &[Matcher]) -> Result<FrameSeries<'static>, TransferError> {
         let request = frame::read_request(*range.start(), *range.end(), matchers);
         let attempt = || async {
             let request = self.http.post(self.url("read")).body(snap::raw::Encoder::new().compress_vec(&request)?);
             let request = request.header(CONTENT_TYPE, "application/x-protobuf").header(CONTENT_ENCODING, "snappy");
+            let request = if self.omits_external_labels { request.header("X-External-Labels", "omit") } else { request };
             let response = self.send(request.header("X-Prometheus-Remote-Read-Version", "0.1.0")).await?;
             let content_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
             if !content_type.starts_with("application/x-streamed-protobuf") {

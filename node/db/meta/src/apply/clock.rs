@@ -51,6 +51,8 @@ impl MetaState {
         self.workspaces.update_all(|workspace| {
             move_back(&mut workspace.created_ms);
             move_back(&mut workspace.keys.made_ms);
+            workspace.service.removals.step_back(now_ms);
+            workspace.service.versions.list.iter_mut().for_each(|version| move_back(&mut version.replaced_ms));
             for record in &mut workspace.service.retention_rules {
                 if record.deleted_before_ms.is_some_and(|done_ms| done_ms > record.rule.expired_before_ms(now_ms.saturating_add(JUMP_MS))) {
                     record.deleted_before_ms = Some(record.rule.expired_before_ms(now_ms));

@@ -51,7 +51,9 @@ impl MetaState {
             service.forwarding = std::mem::take(&mut existing.service.forwarding);
             limits.version = existing.limits.version + 1;
             // The ARN belongs to the wrapped key, which the restore replaces with a command of its own.
-            existing.service = ServiceRecord { kms_key_arn: existing.service.kms_key_arn.take(), ..service };
+            let kms_key_arn = existing.service.kms_key_arn.take();
+            let ServiceRecord { removals, versions, retention_flags_ms, .. } = existing.service.take_history();
+            existing.service = ServiceRecord { kms_key_arn, removals, versions, retention_flags_ms, ..service };
             (existing.alias, existing.limits, existing.tags, existing.quotas) = (alias, limits, tags, quotas);
             self.cap_quotas(&id);
         } else {

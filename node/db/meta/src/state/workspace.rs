@@ -2,6 +2,7 @@
 
 use crate::keys::KeyHistory;
 use crate::quotas::Quotas;
+use crate::removal::Removal;
 use crate::service::ServiceRecord;
 use crate::usage::Taken;
 use model::ShardId;
@@ -117,6 +118,12 @@ impl WorkspaceRecord {
     /// The record is no shard map: a broken invariant of the meta group.
     pub fn generation_list(&self) -> Result<GenerationList, GenerationError> {
         GenerationList::new(self.generations.iter().map(Generation::from).collect())
+    }
+
+    /// The longest retention that an undo can bring back, which is at least the present one. Nothing within it may be dropped.
+    #[must_use]
+    pub fn kept_retention_ms(&self) -> i64 {
+        self.service.removals.list.iter().filter_map(Removal::pending_retention_ms).fold(self.limits.retention_ms, i64::max)
     }
 
     /// What `shard` is told first: the decided map, and the generation that it is opened for.

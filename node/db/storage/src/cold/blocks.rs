@@ -19,6 +19,17 @@ const STEP_WEIGHT: usize = 1 << 18;
 /// What the labels of a series add to that.
 const SERIES_WEIGHT: usize = 256;
 
+/// What a read does with the samples of deletes that can still be undone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PendingDeletes {
+    /// Returns them.
+    Keep,
+    /// Leaves them out, as queries do.
+    Omit,
+    /// Fails if there can be any.
+    Refuse,
+}
+
 /// A paced read of one object.
 #[derive(Debug)]
 pub(super) struct Blocks<'a> {
@@ -43,11 +54,17 @@ impl<'a> Blocks<'a> {
         local: &LocalShard,
         store: &Store,
         cold: &Arc<ColdDay>,
+        pending: PendingDeletes,
     ) -> Result<(Self, DayVersion), ColdError> {
         let (shard, day) = (Arc::clone(&local.shard), Arc::clone(cold));
-        let read = move || (shard.is_wholly_deleted(day.object.day), shard.cold_deletes(&day));
-        let (is_wholly_deleted, deletes) = task::blocking(read).await.map_err(ColdError::unavailable)?;
-        let deletes = deletes.ok_or(ColdError::Changed)?;
+        // A delete or an undo between these steps changes the version.
+        let read = move || {
+            let is_refused = pending == PendingDeletes::Refuse && shard.has_pending_delete(day.object.day);
+            let deletes = shard.cold_deletes(&day).filter(|_| !is_refused)?;
+            Some((!deletes.has_pending() && shard.is_wholly_deleted(day.object.day), deletes))
+        };
+        let (is_wholly_deleted, deletes) = task::blocking(read).await.map_err(ColdError::unavailable)?.ok_or(ColdError::Changed)?;
+        let deletes = if pending == PendingDeletes::Keep { deletes.without_pending() } else { deletes };
         if is_wholly_deleted && !deletes.is_empty() {
             return Ok((Self { node, reader: None, deletes: None, paced_bytes: 0 }, deletes.version));
         }

@@ -1,6 +1,6 @@
 //! Before a new object becomes the only copy of a day, another replica reads it from the store and compares it with its own samples.
 
-use super::blocks::Blocks;
+use super::blocks::{Blocks, PendingDeletes};
 use super::leader::{catch_up, compute, unreadable, version_of};
 use super::object::BlockSeries;
 use super::rpc::{self, Request, Response};
@@ -121,7 +121,7 @@ async fn is_current(local: &LocalShard, object: &ColdObject) -> bool {
 async fn own(node: &StorageHandle, local: &LocalShard, store: &Store, day: Day) -> Result<Digest, ColdError> {
     let mut digest = Digest::default();
     if let Some(cold) = local.shard.cold().days.get(&day).cloned() {
-        let (mut blocks, _) = Blocks::without_deleted(node, local, store, &cold).await?;
+        let (mut blocks, _) = Blocks::without_deleted(node, local, store, &cold, PendingDeletes::Omit).await?;
         while let Some(block) = blocks.next().await? {
             digest = compute(move || digest.with_block(&block)).await?;
         }

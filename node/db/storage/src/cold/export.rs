@@ -1,6 +1,6 @@
 //! Reads a cold day for a backup, without the cache and at the rate of background transfers.
 
-use super::blocks::Blocks;
+use super::blocks::{Blocks, PendingDeletes};
 use super::object::BlockSeries;
 use super::{ColdError, store};
 use crate::StorageHandle;
@@ -25,7 +25,7 @@ impl<'a> DayReader<'a> {
     /// The store failed, the object is damaged, or the day has another object by now.
     pub fn open(node: &'a StorageHandle, local: &'a LocalShard, cold: &'a Arc<ColdDay>) -> BoxFuture<'a, Result<Self, ColdError>> {
         Box::pin(async move {
-            let opened = Blocks::without_deleted(node, local, &store(node).await?, cold).await;
+            let opened = Blocks::without_deleted(node, local, &store(node).await?, cold, PendingDeletes::Omit).await;
             Ok(Self { node, local, cold, blocks: confirm_damage(node, local, cold, opened).await?.0 })
         })
     }

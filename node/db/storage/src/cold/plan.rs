@@ -166,6 +166,8 @@ pub(super) fn next(Leader { node, local, .. }: &Leader, led_for: Duration) -> Op
     // A leader that lacks the newest key would rewrite with an old one, again and again.
     let wanted_key = meta.cold.as_ref().and_then(|cold| cold.rewrites.get(local.workspace.as_str())).copied();
     let wanted_key = wanted_key.filter(|key| *key <= newest_key(node, local)).unwrap_or(0);
+    let old_days = cold.days.values().filter(|day| day.object.key < wanted_key).map(|day| day.object.day);
+    let to_rewrite: BTreeSet<Day> = old_days.filter(|day| !cold.is_expired(*day) && !local.shard.has_pending_delete(*day)).collect();
 
     let mut work = local.cold.lock();
     forget_outdated(&mut work, &cold, now_ms, node.cluster().config().cold.settle.max(HOLD_MIN));
@@ -189,7 +191,7 @@ pub(super) fn next(Leader { node, local, .. }: &Leader, led_for: Duration) -> Op
         to_cool.iter().find(|(day, _)| may_write && !work.held.contains(day)).map(|(day, version)| Job::Cool(*day, *version)),
         is_listing_due(&work, can_list && is_routine, now_ms).then_some(Job::List { is_routine }),
         to_read.min_by_key(|day| read_ms(&work, &day.object.stem)).cloned().map(Job::Read),
-        intact().find(|day| may_write && day.object.key < wanted_key && !cold.is_expired(day.object.day)).cloned().map(Job::Rewrite),
+        intact().find(|day| may_write && to_rewrite.contains(&day.object.day)).cloned().map(Job::Rewrite),
     ];
     work.due_days =
         (to_cool.len() as u64, cold.days.values().filter(|day| must_thaw(day) || work.held.contains(&day.object.day)).count() as u64);

@@ -1,6 +1,6 @@
 //! Brings a cold day back to the disks through the log, so that an absent replica blocks nothing.
 
-use super::blocks::Blocks;
+use super::blocks::{Blocks, PendingDeletes};
 use super::leader::{Leader, compute};
 use super::{ColdError, health, store};
 use crate::shard::import;
@@ -25,7 +25,7 @@ pub(super) async fn run(leader: &Leader, cold: &Arc<ColdDay>) -> Result<(), Cold
     let (Leader { node, local, .. }, object) = (leader, &cold.object);
     check_space(leader, object.bytes.saturating_mul(SPACE_FACTOR))?;
     let store = store(node).await?;
-    let (mut blocks, version) = Blocks::without_deleted(node, local, &store, cold).await?;
+    let (mut blocks, version) = Blocks::without_deleted(node, local, &store, cold, PendingDeletes::Keep).await?;
     let (mut builder, mut thaw) = (Box::new(ThawBuilder::new(object.day)), Thaw { leader, cold, version, position: 0 });
     while let Some(block) = blocks.next().await? {
         let skipped = usize::from(planted::is(Bug::ColdThawSkipsSeries));

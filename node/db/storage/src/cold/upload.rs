@@ -1,6 +1,6 @@
 //! Writes the object of a day, has it read back, and commits it. The day is either local, or cold with an object that is to be replaced.
 
-use super::blocks::{Blocks, series_of};
+use super::blocks::{Blocks, PendingDeletes, series_of};
 use super::leader::{Leader, compute, unreadable};
 use super::work::Read;
 use super::{ColdError, compare, health, keys, store};
@@ -75,7 +75,8 @@ impl Transfer<'_> {
 
     /// Writes the segments of a cold day again, without its deleted samples.
     async fn copy(&self, cold: &Arc<ColdDay>, version: DayVersion) -> Result<DayDirectory, ColdError> {
-        let (mut blocks, read_version) = Blocks::without_deleted(&self.leader.node, &self.leader.local, &self.store, cold).await?;
+        let (mut blocks, read_version) =
+            Blocks::without_deleted(&self.leader.node, &self.leader.local, &self.store, cold, PendingDeletes::Refuse).await?;
         if read_version != version {
             return Err(ColdError::Changed);
         }

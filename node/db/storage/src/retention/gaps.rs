@@ -11,7 +11,7 @@ pub(super) async fn end_expired(node: &StorageHandle, meta: &MetaState) {
     for workspace in meta.workspaces.values().filter(|_| is_leader && meta.level >= LEVEL_GAPS) {
         let Some(last_ms) = workspace.service.all_gaps().map(|gap| gap.last_ms).min() else { continue };
         let Some(now_ms) = meta.confirmed_ms() else { return };
-        let before_ms = node.cluster().meta().safe_ms(now_ms).saturating_sub(workspace.limits.retention_ms);
+        let before_ms = node.cluster().meta().safe_ms(now_ms).saturating_sub(workspace.kept_retention_ms());
         if last_ms < before_ms {
             let command = ServiceCommand::EndGaps { before_ms };
             if let Err(error) = propose(node.cluster(), MetaCommand::Serve { id: workspace.id.clone(), command, token: None, now_ms }).await

@@ -19,6 +19,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tsdb::db::DamagedFile;
 use tsdb::error::StoreError;
+use tsdb::store::Day;
 
 const ROUND: Duration = Duration::from_secs(5);
 /// The same while there is more to do: long enough that a node that did some of it may count as idle again.
@@ -89,7 +90,7 @@ async fn tend(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> Result<(), 
             Err(error) => tracing::error!(shard = %local.id, day = day.0, %error, "cannot drop damaged files"),
         }
     }
-    if let Some((day, _)) = local.shard.damaged_days().into_iter().find(|(_, has_samples)| *has_samples) {
+    if let Some(day) = day_to_repair(local).await {
         let _alone = node.acquire_rewrite_permit().await;
         let repaired = repair::day(node, local, day).await;
         metrics::count_repair(repaired.is_ok());
@@ -102,6 +103,14 @@ async fn tend(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> Result<(), 
         return rewrite(node, local).await;
     }
     if compare(node, local).await { Ok(()) } else { Err(Pause(PAUSE_AFTER_ERROR)) }
+}
+
+/// Returns a day with damaged samples that another replica can send in full.
+async fn day_to_repair(local: &LocalShard) -> Option<Day> {
+    let mut days: Vec<Day> = local.shard.damaged_days().into_iter().filter_map(|(day, has_samples)| has_samples.then_some(day)).collect();
+    days.first()?;
+    let shard = Arc::clone(&local.shard);
+    task::blocking(move || days.drain(..).find(|day| !shard.hides_undoable(*day))).await.ok()?
 }
 
 /// Compares a day that is over with what other replicas hold, if that is due; tells whether it went well.

@@ -167,6 +167,7 @@ settings! {
     CLUSTER_SCALE_SAMPLES = Should, "cluster.scale_samples", "cluster.scale-samples", "N", "200000", "Average samples per second and shard above which a workspace gets more shards. 0 disables this threshold.";
     CLUSTER_SCALE_SERIES = Should, "cluster.scale_series", "cluster.scale-series", "N", "1000000", "Series in memory per shard above which a workspace gets more shards. 0 disables this threshold.";
     STORAGE_RETENTION = Should, "storage.retention", "storage.retention", "DURATION", "150d", "Retention period of new workspaces.";
+    STORAGE_UNDO_WINDOW = Should, "storage.undo_window", "storage.undo-window", "DURATION", "1d", "Time in which a delete, a lowered retention or a new retention rule can be undone. Their samples are hidden at once, and removed after it. 0 makes them final at once.";
     STORAGE_MEMORY = May, "storage.memory", "storage.memory", "BYTES", "", "Memory budget for heads, caches, memtables and writes in progress. Default: a quarter of the machine's memory or of the cgroup's memory limit, whichever is lower.";
     STORAGE_MIN_FREE = May, "storage.min_free", "storage.min-free", "BYTES", "1GiB", "Free disk space below which the node rejects writes. It still serves queries.";
     STORAGE_ENCRYPTION_KEY_FILE = Must, "storage.encryption_key_file", "storage.encryption-key-file", "PATH", "", "File with the key for encryption at rest, as 64 hexadecimal digits, and with a second line during a rotation. Must be the same on all nodes and set before the first start. Default: no encryption.";

@@ -104,6 +104,7 @@ fn defaults_are_a_whole_configuration() {
             retention: minutes(150 * 24 * 60),
             memory_bytes: 2 * GIB,
             encryption_key_file: None,
+            undo_window: Duration::from_secs(86_400),
             min_free_bytes: GIB,
             scrub_period,
             exemplars_max: 20_000

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 
 /// What a replica does without its log.
 #[derive(Clone, Copy, Debug)]
-enum Work {
+pub(super) enum Work {
     Checkpoint,
     Rewrite,
     CleanTombstones,
@@ -25,7 +25,7 @@ enum Work {
 }
 
 #[derive(Clone, Debug)]
-enum Action {
+pub(super) enum Action {
     /// (series, milliseconds before entry time, form)
     Write(Vec<(u32, i64, u8)>),
     /// A series at its newest timestamp, or so many steps before.
@@ -63,7 +63,7 @@ enum Action {
     Settle,
 }
 
-fn work() -> impl Strategy<Value = Work> {
+pub(super) fn work() -> impl Strategy<Value = Work> {
     prop_oneof![
         6 => Just(Work::Checkpoint),
         2 => Just(Work::Rewrite),
@@ -107,10 +107,10 @@ fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
-struct Story {
+pub(super) struct Story {
     /// A view of the leader, with what it had when it was opened.
     held: Option<(ReadView, SeriesSamples)>,
-    world: World,
+    pub(super) world: World,
     queue: VecDeque<Bytes>,
     delivered: Vec<Bytes>,
     /// The newest timestamp that was sent of each series.
@@ -118,9 +118,13 @@ struct Story {
 }
 
 impl Story {
+    pub(super) fn empty() -> Self {
+        Self { held: None, world: World::new(), queue: VecDeque::new(), delivered: Vec::new(), newest_ms: BTreeMap::new() }
+    }
+
     /// Four old days, on each of which another series ends.
     fn new() -> Self {
-        let mut story = Self { held: None, world: World::new(), queue: VecDeque::new(), delivered: Vec::new(), newest_ms: BTreeMap::new() };
+        let mut story = Self::empty();
         for days in 1..5 {
             story.play(Action::Import((0..days + 2).map(|n| (n, i64::from(days) * DAY_MS, 12, n as u8 % 5)).collect(), false));
         }
@@ -134,7 +138,7 @@ impl Story {
         mixed_run(last_ms, samples, form)
     }
 
-    fn play(&mut self, action: Action) {
+    pub(super) fn play(&mut self, action: Action) {
         let now_ms = self.world.now_ms();
         match action {
             Action::Write(rows) => {

@@ -119,11 +119,11 @@ impl World {
         self.leader().day_versions().unwrap().into_iter().find(|(of, _)| *of == day).unwrap().1
     }
 
-    /// What a day has now, from the leader's disk or from its object.
+    /// What a day has now, from the leader's disk or from its object. The latter includes what pending deletes hide.
     fn read_day(&self, day: Day) -> Object {
         let mut object = Object::default();
         if let Some(cold) = self.leader().cold().days.get(&day) {
-            let deletes = self.leader().cold_deletes(cold).unwrap();
+            let deletes = self.leader().cold_deletes(cold).unwrap().without_pending();
             assert_eq!(deletes.version, self.version_of(day));
             for (sid, labels, mut samples) in self.bucket.0[&cold.object.stem].series() {
                 deletes.remove_deleted(labels, &mut samples);
@@ -137,7 +137,9 @@ impl World {
             read.unwrap();
         }
         let digest = object.series().fold(0u64, |sum, (_, labels, samples)| sum.wrapping_add(digest_of(labels, &samples)));
-        assert_eq!(digest, self.replicas[ALL_LOCAL].shard.read_view().digest(range_of(day)).unwrap());
+        if !self.leader().has_pending_delete(day) {
+            assert_eq!(digest, self.replicas[ALL_LOCAL].shard.read_view().digest(range_of(day)).unwrap());
+        }
         object
     }
 

@@ -1,15 +1,17 @@
 //! The entries that free disk space. A leader proposes them on a full disk too.
 
 use super::{Runner, settings};
+use crate::removals;
 use base::task;
 use bytes::Bytes;
 use cluster::view::Workspace;
 use futures::future::BoxFuture;
-use meta::{LEVEL_FORGET_SERIES, LEVEL_RETENTION_GRACE};
+use meta::LEVEL_FORGET_SERIES;
 use model::Timestamp;
 use std::sync::Arc;
 use std::time::Duration;
 use tsdb::entry;
+use tsdb::shard::ExpiryDelay;
 
 impl Runner {
     /// Hides expired cold days for `cold_grace` before it drops them.
@@ -18,12 +20,20 @@ impl Runner {
         Self { cold_grace, ..self }
     }
 
-    /// The next entry that hides, reveals or drops days. Without a cold store, they are dropped at once.
-    pub(super) fn due_expiry(&self, now_ms: Timestamp) -> Option<Bytes> {
-        let meta = self.meta.get();
-        let has_grace = meta.level >= LEVEL_RETENTION_GRACE && meta.cold.is_some();
-        let grace_ms = has_grace.then(|| i64::try_from(self.cold_grace.as_millis()).unwrap_or(i64::MAX));
-        self.local.shard.expiry_entry(now_ms, self.meta.safe_ms(now_ms), grace_ms)
+    /// The next entry that hides, reveals or drops days.
+    pub(super) fn due_expiry(&self, workspace: &Workspace, now_ms: Timestamp) -> Option<Bytes> {
+        self.local.shard.expiry_entry(now_ms, self.meta.safe_ms(now_ms), self.expiry_delay(workspace)?)
+    }
+
+    /// `None` if the shard has newer limits than this node knows: they may belong to a removal that is pending.
+    fn expiry_delay(&self, Workspace { record, .. }: &Workspace) -> Option<ExpiryDelay> {
+        let is_known = self.local.shard.limits().version <= record.limits.version;
+        is_known.then(|| removals::expiry_delay(&self.meta.get(), record, self.cold_grace))
+    }
+
+    /// The entry that undoes the pending deletes that the meta group has decided, or makes them final.
+    pub(super) fn due_settlement(&self) -> Option<Bytes> {
+        removals::settlement(&self.meta.get(), &self.local).map(|settlement| entry::settle(&settlement))
     }
 
     /// The next entry that applies the workspace's retention. Followers of earlier releases would refuse it, and reads would wait for it.
@@ -32,9 +42,11 @@ impl Runner {
         if level < LEVEL_FORGET_SERIES || !shard.has_map() {
             return None;
         }
-        settings::due(&shard, &workspace.record, level).filter(|payload| entry::frees_space(payload)).or_else(|| {
+        let settings = settings::due(&shard, &workspace.record, level).filter(|payload| entry::frees_space(payload));
+        settings.or_else(|| self.due_settlement()).or_else(|| {
             let now_ms = self.stamp(term).ok()?;
-            Some(entry::drop_day(now_ms, shard.wants_drop_day(self.meta.safe_ms(now_ms))?))
+            let undoable_ms = self.expiry_delay(workspace)?.kept_retention_ms.saturating_sub(shard.limits().retention_ms).max(0);
+            Some(entry::drop_day(now_ms, shard.wants_drop_day(self.meta.safe_ms(now_ms).saturating_sub(undoable_ms))?))
         })
     }
 

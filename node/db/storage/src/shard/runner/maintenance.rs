@@ -56,7 +56,7 @@ impl Runner {
         if shard.wants_tick(now) {
             return Some(tsdb::entry::tick(now));
         }
-        if let Some(entry) = self.due_expiry(now) {
+        if let Some(entry) = self.due_settlement().or_else(|| self.due_expiry(workspace, now)) {
             return Some(entry);
         }
         if shard.rules_version() >= RulesVersion::V3

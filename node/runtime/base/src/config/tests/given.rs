@@ -36,6 +36,7 @@ pub(super) const GIVEN: &[(&str, &str)] = &[
     ("cluster.scale_series_ids", "8"),
     ("cluster.scale_lead", "1m"),
     ("storage.retention", "30d"),
+    ("storage.undo_window", "2h"),
     ("storage.memory", "512MiB"),
     ("storage.min_free", "10MB"),
     ("storage.encryption_key_file", "/etc/flotilla/key"),

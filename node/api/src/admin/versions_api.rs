@@ -1,0 +1,172 @@
+//! `versions` of a workspace: lists and shows what its configuration was, and turns a revert into the request that stores it again.
+
+use super::forwarding_api::without_secrets;
+use super::rule_lists::success;
+use super::undo_api::{hidden_warning, newest_workspace};
+use crate::ApiHandle;
+use crate::access::Granted;
+use crate::http::error::{ApiError, ErrorType};
+use crate::prometheus::ruler::unavailable;
+use crate::routes::{AlertmanagerEndpoint, Endpoint, ForwardingEndpoint, IngestRulesEndpoint, RulerEndpoint};
+use alerting::alertmanager::definition::{self, Definition};
+use api_types::undo::{Version, VersionDetails};
+use auth::Action;
+use axum::body::Body;
+use axum::http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::{HeaderValue, Request};
+use axum::response::Response;
+use base::client::escape;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use cluster::contents;
+use meta::content::Content;
+use meta::forwarding::DOCUMENT_ID;
+use meta::state::WorkspaceRecord;
+use meta::versions::{ConfigDocument, ConfigVersion};
+use model::labels::quote;
+use model::time::format_time;
+use scrape_config::config::remote_write::parse_tenant;
+use serde_json::json;
+use similar::TextDiff;
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+/// After this time, the rest of a diff is no longer minimal.
+const DIFF_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// Lists the versions that the caller may read, newest first.
+pub(crate) async fn list(node: &ApiHandle, id: &str, granted: &Granted) -> Result<Response, ApiError> {
+    let workspace = newest_workspace(node, id).await?;
+    let all = &workspace.service.versions.list;
+    let visible: Vec<_> = all.iter().rev().filter(|version| may_read(node, granted, id, &version.document)).map(shown).collect();
+    Ok(success(json!({"versions": visible}), hidden_warning(all.len() - visible.len())))
+}
+
+/// Shows one version, and compares it with the current configuration.
+pub(crate) async fn show(node: &ApiHandle, id: &str, number: &str, granted: &Granted) -> Result<Response, ApiError> {
+    let workspace = newest_workspace(node, id).await?;
+    let version = find(&workspace, number, |document| may_read(node, granted, id, document))?.clone();
+    let earlier = read(node, &workspace, &version.document, &version.content).await?;
+    let current = match version.document.content(&workspace.service) {
+        Some(content) => Some(read(node, &workspace, &version.document, &content).await?),
+        None => None,
+    };
+    let compare = move || {
+        let text = masked(&version.document, &earlier);
+        let current_text = current.as_ref().map(|bytes| masked(&version.document, bytes)).unwrap_or_default();
+        let diff = TextDiff::configure().timeout(DIFF_TIME_MAX).diff_lines(&current_text, &text);
+        let diff = diff.unified_diff().header("current", &format!("version {}", version.id)).to_string();
+        let kept = current.map(|bytes| names(&version.document, &bytes)).unwrap_or_default();
+        let removed = names(&version.document, &earlier).difference(&kept).cloned().collect();
+        VersionDetails { version: shown(&version), text, diff, removed }
+    };
+    Ok(success(json!(node.cluster().compute(compare).await.map_err(unavailable)?), None))
+}
+
+/// Gives the request of a revert the stored version as its body. The handler of `endpoint` then treats it like any other upload.
+pub(crate) async fn as_upload(
+    node: &ApiHandle,
+    endpoint: Endpoint,
+    path: &HashMap<String, String>,
+    request: Request<Body>,
+) -> Result<Request<Body>, ApiError> {
+    let part = |name: &str| path.get(name).map_or("", String::as_str);
+    let (expected, content_type) = match endpoint {
+        Endpoint::Ruler(_) => (ConfigDocument::Rules(part("name").to_owned()), "application/yaml"),
+        Endpoint::Alertmanager(_) => (ConfigDocument::Alertmanager, "application/yaml"),
+        Endpoint::IngestRules(_) => (ConfigDocument::IngestRules, "application/json"),
+        _ => (ConfigDocument::Forwarding, "application/yaml"),
+    };
+    let workspace = newest_workspace(node, part("workspace")).await?;
+    let version = find(&workspace, part("version"), |document| *document == expected)?;
+    let bytes = read(node, &workspace, &expected, &version.content).await?;
+    let (mut head, _) = request.into_parts();
+    head.headers.remove(CONTENT_ENCODING);
+    head.headers.remove(CONTENT_LENGTH);
+    head.headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    Ok(Request::from_parts(head, Body::from(bytes)))
+}
+
+fn find<'w>(
+    workspace: &'w WorkspaceRecord,
+    number: &str,
+    is_meant: impl Fn(&ConfigDocument) -> bool,
+) -> Result<&'w ConfigVersion, ApiError> {
+    let found = workspace.service.versions.list.iter().find(|version| number.parse() == Ok(version.id) && is_meant(&version.document));
+    found.ok_or_else(|| {
+        ApiError::new(ErrorType::NotFound, format!("there is no such version {} in workspace {}", quote(number), workspace.id))
+    })
+}
+
+/// Whether the caller may read the current form of a document.
+fn may_read(node: &ApiHandle, granted: &Granted, id: &str, document: &ConfigDocument) -> bool {
+    let (endpoint, action) = match document {
+        ConfigDocument::Rules(_) => (Endpoint::Ruler(RulerEndpoint::GetGroups), Action::GetRulerConfig),
+        ConfigDocument::Alertmanager => {
+            (Endpoint::Alertmanager(AlertmanagerEndpoint::GetConfiguration), Action::DescribeAlertManagerDefinition)
+        }
+        ConfigDocument::IngestRules => (Endpoint::IngestRules(IngestRulesEndpoint::GetIngestRules), Action::GetIngestRules),
+        ConfigDocument::Forwarding => (Endpoint::Forwarding(ForwardingEndpoint::GetDestinations), Action::QueryMetrics),
+    };
+    granted.allows(node, endpoint, action, id, namespace_of(document))
+}
+
+fn namespace_of(document: &ConfigDocument) -> Option<&str> {
+    if let ConfigDocument::Rules(name) = document { Some(name) } else { None }
+}
+
+/// Returns a document as it was uploaded, with its secrets.
+async fn read(node: &ApiHandle, workspace: &WorkspaceRecord, document: &ConfigDocument, content: &Content) -> Result<Vec<u8>, ApiError> {
+    let text = contents::text_of(node.cluster(), content).await.map_err(unavailable)?;
+    let bytes = match document {
+        ConfigDocument::Rules(_) | ConfigDocument::Alertmanager => STANDARD.decode(text).ok(),
+        ConfigDocument::IngestRules => Some(text.into_bytes()),
+        ConfigDocument::Forwarding => {
+            let keys = node.storage().keys().document_keys(workspace).await.map_err(unavailable)?;
+            keys.open_scraper(DOCUMENT_ID, &text)
+        }
+    };
+    bytes.ok_or_else(|| ApiError::new(ErrorType::Internal, "the stored configuration is damaged"))
+}
+
+fn masked(document: &ConfigDocument, bytes: &[u8]) -> String {
+    match document {
+        ConfigDocument::Rules(_) => yaml::decode(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into_owned(), Into::into),
+        ConfigDocument::IngestRules => format!("{}\n", String::from_utf8_lossy(bytes)),
+        ConfigDocument::Alertmanager => definition::redact(bytes),
+        ConfigDocument::Forwarding => without_secrets(bytes),
+    }
+}
+
+/// The names of the groups, receivers or destinations of a document. An invalid one has none.
+fn names(document: &ConfigDocument, bytes: &[u8]) -> BTreeSet<String> {
+    let names: Option<BTreeSet<String>> = match document {
+        ConfigDocument::Rules(_) => {
+            alerting::rules::parse_file(bytes, &|_| Ok(())).ok().map(|file| file.groups.into_iter().map(|group| group.name).collect())
+        }
+        ConfigDocument::Alertmanager => {
+            Definition::parse(bytes).ok().map(|parsed| parsed.config.receivers.iter().map(|receiver| receiver.name.clone()).collect())
+        }
+        ConfigDocument::IngestRules => None,
+        ConfigDocument::Forwarding => parse_tenant(bytes).ok().map(|(all, _)| all.into_iter().map(|one| one.name).collect()),
+    };
+    names.unwrap_or_default()
+}
+
+fn shown(version: &ConfigVersion) -> Version {
+    let kind = match version.document {
+        ConfigDocument::Rules(_) => "rules",
+        ConfigDocument::Alertmanager => "alertmanager",
+        ConfigDocument::IngestRules => "ingest-rules",
+        ConfigDocument::Forwarding => "forwarding",
+    };
+    let namespace = namespace_of(&version.document);
+    Version {
+        id: version.id,
+        kind: kind.to_owned(),
+        namespace: namespace.map(str::to_owned),
+        replaced_by: version.replaced_by.clone(),
+        replaced_at: format_time(version.replaced_ms),
+        revert_path: format!("versions/{}/{kind}{}", version.id, namespace.map(|name| format!("/{}", escape(name))).unwrap_or_default()),
+    }
+}
