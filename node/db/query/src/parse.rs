@@ -12,7 +12,8 @@ const INLINE_BYTES_MAX: usize = 16 << 10;
 /// A query with more tokens is long. Its syntax tree and its plan take about 640 bytes for each.
 const SHORT_TOKENS_MAX: usize = 2048;
 
-/// Whether a query needs one of the slots for long queries before it is parsed. A string counts as one token.
+/// Whether a query needs one of the slots for long queries before it is parsed. The operators of a regular expression count as tokens,
+/// except `|`: a list of values needs no automaton.
 pub(crate) fn is_long(text: &str) -> bool {
     if text.len() <= SHORT_TOKENS_MAX {
         return false;
@@ -25,6 +26,7 @@ pub(crate) fn is_long(text: &str) -> bool {
             b'"' | b'\'' | b'`' => {
                 while let Some(byte) = bytes.next().filter(|byte| *byte != first) {
                     bytes.next_if(|_| byte == b'\\' && first != b'`');
+                    tokens += usize::from(b"*+?[{".contains(&byte));
                 }
             }
             b'#' => while bytes.next_if(|byte| !matches!(byte, b'\n' | b'\r')).is_some() {},
@@ -66,12 +68,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn c16_operators_make_a_query_long_and_strings_do_not() {
+    fn c16_operators_make_a_query_long_and_lists_of_values_do_not() {
         let sum = "+a".repeat(SHORT_TOKENS_MAX / 2);
         for start in ["a", r#"a{b="\"'"}"#, r"a{b=`\`}", "a # it's\n"] {
             assert!(is_long(&format!("{start}{sum}")), "{start}");
         }
-        assert!(!is_long(&format!(r#"a{{b=~"\"{sum}{sum}"}}"#)));
+        let matching = |alternative: &str| format!(r#"a{{b=~"\"{}"}}"#, alternative.repeat(SHORT_TOKENS_MAX));
+        assert!(!is_long(&matching("|pod-1.a")) && is_long(&matching("|a.*b")));
         assert!(!is_long(&["a_long_metric_name"; 500].join("  +  ")));
     }
 }
