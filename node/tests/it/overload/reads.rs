@@ -164,7 +164,7 @@ async fn c16_long_queries_and_lists_of_definitions() {
         }
         let request = node.caller.request(0, Method::POST, "/api/v1/query").form(&[("query", format!("a{{{matchers}}}"))]);
         node.load_and_succeed("regular expressions", request).await;
-        let alternatives = (0..20_000).map(|number| format!("a{number}.*b")).collect::<Vec<_>>().join("|");
+        let alternatives = (0..20_000).map(|number| format!("a{number}.*b1")).collect::<Vec<_>>().join("|");
         let request = node.caller.request(0, Method::POST, "/api/v1/query").form(&[("query", format!("a{{b=~`{alternatives}`}}"))]);
         node.load_and_succeed("a long regular expression", request).await;
     };
