@@ -54,7 +54,12 @@ impl Pool {
         let memories = workspaces.iter().map(|usage| usage.memory);
         let largest_bytes = memories.clone().map(|memory| memory.bytes()).max().unwrap_or(0);
         let smaller = workspaces.iter().filter(|usage| usage.memory.bytes() < largest_bytes);
-        Self { bytes, used: total(memories), largest_bytes, relieved_bytes: smaller.map(|usage| usage.overdrawn_bytes).sum() }
+        let used = total(memories);
+        let of_smaller: u64 = smaller.map(|usage| usage.overdrawn_bytes).sum();
+        // The largest workspace may have had relief before it became the largest. Its overdraft never exceeds the pool.
+        let of_all: u64 = workspaces.iter().map(|usage| usage.overdrawn_bytes).sum();
+        let beyond_pool = of_all.min(used.label_bytes.saturating_sub(bytes));
+        Self { bytes, used, largest_bytes, relieved_bytes: of_smaller.max(beyond_pool) }
     }
 
     /// Returns the room of a workspace.

@@ -94,6 +94,15 @@ fn with_lowered_memory_the_largest_workspace_is_refused_and_the_others_are_not()
 }
 
 #[test]
+fn c16_relief_stays_used_when_its_workspace_becomes_the_largest() {
+    let mut node = Node::started_with(&[labels(POOL), labels(POOL / 10), labels(0)]);
+    let first = node.fill(1, |room| room.bytes);
+    node.workspaces[1].sample_bytes = POOL;
+    let second = node.fill(2, |room| room.bytes);
+    assert!(first > POOL / 20 && second < first * 2 / 3, "{first} {second}");
+}
+
+#[test]
 fn only_new_series_use_up_the_overdraft_and_evicted_ones_return_it() {
     let mut node = Node::started_with(&[labels(0)]);
     let share = node.fill(0, |room| room.bytes);
