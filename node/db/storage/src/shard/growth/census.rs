@@ -27,10 +27,12 @@ const UNBOUNDED_VALUES: usize = 64;
 const NEWEST_FRACTION: u64 = 4;
 /// A group with one in this many of the newest growth has a large part in it.
 const LARGE_PART_FRACTION: u64 = 3;
-/// Other series need no reserve if they are less than one in this many, because the overdraft covers them.
-const SMALL_REST_FRACTION: u64 = 16;
-/// The other series are established if they had stopped arriving for this long.
+/// Other series need no reserve if they are less than one in this many. Their part of the overdraft is one in 21, and covers them even
+/// if the sample is off by a third.
+const SMALL_REST_FRACTION: u64 = 32;
+/// The other series are established if at most one in [`ARRIVING_FRACTION`] arrived within this time before the explosion.
 const SETTLED_MS: i64 = 30_000;
+const ARRIVING_FRACTION: u64 = 16;
 /// The reserve is at most this many times the growth, so that a small new metric is not refused early.
 const RESERVE_PER_GROWTH: u64 = 2;
 /// Culprits of each kind.
@@ -238,7 +240,7 @@ impl<'a> Census<'a> {
             |member: &&Member<'_>| member.was_live(cut) && member.series.is_first_exact && member.series.first_ms > settled_ms;
         let arriving: u64 = rest.iter().filter(is_arriving).map(|member| member.series.bytes).sum();
         // A rollout of all of them doubles them.
-        let is_established = 2 * now < 5 * before && arriving <= before / SMALL_REST_FRACTION;
+        let is_established = 2 * now < 5 * before && arriving <= before / ARRIVING_FRACTION;
         if !is_established || before < self.live_bytes / SMALL_REST_FRACTION {
             return 0;
         }

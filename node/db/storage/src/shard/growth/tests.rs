@@ -111,7 +111,7 @@ fn the_narrowest_group_that_explains_the_growth_is_blamed() {
 
 #[test]
 fn the_reserve_is_no_larger_than_the_other_series_or_twice_the_growth() {
-    for (pods, requests, expected) in [(2, 1440, 0.1), (23, 160, 0.16), (1, 1900, 0.0)] {
+    for (pods, requests, expected) in [(2, 1440, 0.1), (23, 160, 0.16), (1, 1900, 0.04), (1, 2900, 0.0)] {
         let mut world = established(pods);
         world.explode(requests, 1, &["api"], 60);
         let findings = world.census(false);
@@ -234,6 +234,15 @@ proptest! {
                 assert!(reserve(findings) > SHARE / 16, "{findings:?}");
             }
         });
+    }
+
+    #[test]
+    fn the_reserve_or_the_overdraft_has_room_for_a_rollout_of_all_other_series(pods in 1u32..4, requests in 1000u32..4000) {
+        let mut world = established(pods);
+        world.explode(requests, 1, &["api"], 60);
+        let rest_ratio = f64::from(80 * pods) / f64::from(80 * pods + requests);
+        let overdraft_ratio = 0.75 / crate::shard::allowance::OVERDRAFT_FRACTION as f64;
+        prop_assert!(world.census(false).reserve_ratio.max(overdraft_ratio) >= 0.99 * rest_ratio);
     }
 
     #[test]
