@@ -1,7 +1,8 @@
 //! The memory that a shard has for new series, and the leader's decision about them.
 //!
 //! `limits::memory` measures the room on this node and on the followers. New series are rejected permanently only on the grounds of such a
-//! measurement. Between two measurements there are only estimates, which can defer a part but never reject it.
+//! measurement. Between two measurements there are only estimates, which can defer a part but never reject it. The exception is a flood of
+//! `ALERTS` series: the pages of their rule group wait for the write, and the next evaluation writes them again.
 //!
 //! As the room shrinks, new series are refused in the order of [`Rank`], by the findings of [`super::growth`].
 
@@ -35,6 +36,8 @@ const IMPORT_MARGIN: u64 = 16;
 const UNMEASURED_BYTES_MAX: u64 = 256 << 10;
 /// The estimated memory of a series is less than this many times the size of its row.
 const BYTES_PER_ROW_BYTE: u64 = 8;
+/// A part of a rule's output with more new series of alerts than this is a flood.
+const ALERT_FLOOD_SERIES: usize = 100;
 
 /// The memory that a replica has for new series.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -85,6 +88,12 @@ pub(super) struct NewPart<'a> {
 }
 
 impl NewPart<'_> {
+    /// Whether it is better rejected than deferred. Continuing series are never rejected (`invariants.md` C9).
+    fn is_alert_flood(&self) -> bool {
+        let is_large = self.rows.len() > ALERT_FLOOD_SERIES && self.new.continuing == 0;
+        is_large && self.is_rule_output && self.rows.iter().all(|row| SeriesName::of(row, true).is_of_alert())
+    }
+
     /// Sums up the part without the rows that `is_kept` rejects.
     pub(super) fn only(&self, is_kept: impl Fn(&NewRow<'_>) -> bool) -> NewSeries {
         NewSeries::of(self.rows.iter().filter(|row| is_kept(row)), self.new.continuing)
@@ -223,6 +232,7 @@ impl Allowance {
             let kept = part.rows.iter().zip(&ranks).filter(|(_, rank)| *rank >= lowest).map(|(row, _)| row);
             match self.decide(NewSeries::of(kept.clone(), part.new.continuing), *lowest, &findings, has_pool_room) {
                 Decision::Reject => continue,
+                Decision::Defer if part.is_alert_flood() => continue,
                 Decision::Defer => return Admission::Defer,
                 Decision::Admit if step == 0 => return Admission::Admit,
                 Decision::Admit => spared.extend(kept.map(|row| row.fp128)),

@@ -81,6 +81,10 @@ impl<'a> SeriesName<'a> {
         });
         Self { is_vital: is_rule_output || has_vital_name(found.metric), ..found }
     }
+
+    pub(super) fn is_of_alert(self) -> bool {
+        matches!(self.metric, b"ALERTS" | b"ALERTS_FOR_STATE")
+    }
 }
 
 /// Recognizes the vital series of senders that scrape and evaluate rules themselves. A colon is reserved for recording rules.

@@ -137,3 +137,16 @@ async fn a_refusal_is_reported_until_it_is_not_repeated_for_a_scrape_interval() 
     tokio::time::advance(Duration::from_secs(1)).await;
     assert_eq!(leader.allowance.refusals(), []);
 }
+
+#[test]
+fn a_flood_of_alerts_is_rejected_where_other_series_are_deferred() {
+    let mut leader = Leader::after_explosion(1);
+    let room = Room { bytes: 0, overdraft_bytes: 60_000, ..Room::default() };
+    let alerts = series("ALERTS", "web", 0..101);
+    (0..2).for_each(|_| leader.measure(room));
+    assert_eq!(leader.write(&series("up", "web", 0..1), false).accepted, 1);
+    // `write` panics if a part is deferred.
+    assert_eq!(leader.write(&alerts, true).accepted, 0);
+    (0..2).for_each(|_| leader.measure(room));
+    assert_eq!(leader.write(&alerts, true).accepted, 101);
+}
