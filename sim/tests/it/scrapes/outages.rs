@@ -117,6 +117,12 @@ fn a_spool_that_drains_slowly_delays_newer_scrapes_by_two_minutes() {
         cluster.sleep(Duration::from_secs(120)).await;
         wait_for_slots(one, TARGETS, cluster.now_ms()).await;
         assert!(cluster.now_ms() < ready_ms + 150_000 && !files(one).is_empty(), "{} ms", cluster.now_ms() - ready_ms);
+
+        // Newer scrapes catch up, although the spool is not empty.
+        cluster.sleep(Duration::from_secs(180)).await;
+        let now_ms = cluster.now_ms();
+        wait_for_slots(one, TARGETS, now_ms).await;
+        assert!(cluster.now_ms() < now_ms + 15_000 && !files(one).is_empty(), "{} ms", cluster.now_ms() - now_ms);
     });
 }
 
