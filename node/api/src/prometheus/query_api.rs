@@ -160,7 +160,7 @@ pub(super) async fn matcher_sets(node: &ApiHandle, selectors: &[&str]) -> Result
     })
 }
 
-pub(super) fn api_error(error: QueryError) -> ApiError {
+pub(crate) fn api_error(error: QueryError) -> ApiError {
     let error_type = match &error {
         QueryError::Parse(_) | QueryError::Plan(_) => return ApiError::invalid_parameter("query", error),
         QueryError::Incomplete(_) => ErrorType::Unavailable,

@@ -25,6 +25,7 @@ use cluster::view::Workspace;
 use limits::precedence::Serving;
 use model::WorkspaceId;
 use model::limits::{HTTP_FORM_BYTES_MAX, REQUEST_BODY_TIMEOUT};
+use query::admit::Place;
 use query::federation::Federation;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -89,6 +90,10 @@ pub(super) async fn read(
     let _serving = begin_serving(node, &workspaces);
     // The clients of remote read and federation show no warnings, so `--query.stale-reads` does not apply to them.
     let workspaces = workspaces.with_stale_reads(asks_for_stale_reads(request.uri()));
+    let _long_slot = match Params::new(request.uri().query().unwrap_or(""), None) {
+        Ok(params) => long_slot(node, &workspaces, &params).await?,
+        Err(_) => None,
+    };
     Ok(Box::pin(read_routes::answer(node, endpoint, &workspaces, request)).await)
 }
 
@@ -130,7 +135,16 @@ pub(super) async fn prometheus(
     let params = read_params(&head, body).await?;
     let accepts_stale_reads = params.accepts_stale_reads().unwrap_or(node.cluster().config().query.allows_stale_reads);
     let workspaces = workspaces.with_stale_reads(accepts_stale_reads && reports_stale_reads(endpoint));
+    // A query takes its own slot, within its own timeout.
+    let is_query = matches!(endpoint, PrometheusEndpoint::Query | PrometheusEndpoint::QueryRange);
+    let _long_slot = if is_query { None } else { long_slot(node, &workspaces, &params).await? };
     Ok(dispatch_prometheus(node, endpoint, &workspaces, path, &params, &asker).await.into_response())
+}
+
+/// Waits for a slot for long queries if the PromQL in the parameters needs one.
+async fn long_slot(node: &ApiHandle, workspaces: &Federation, params: &Params) -> Result<Option<Place>, Response> {
+    let texts: Vec<&str> = ["match[]", "match_target", "selector", "query"].into_iter().flat_map(|name| params.all(name)).collect();
+    query::frontend::long_slot(node.query(), workspaces, &texts).await.map_err(|error| query_api::api_error(error).into_response())
 }
 
 /// Whether the handler passes the warning about stale reads on.

@@ -98,7 +98,7 @@ pub fn run<'a>(node: &'a QueryHandle, workspaces: &'a Federation, request: Query
         span::set_detail(&request.text);
         charge(node, workspaces, Class::Query).await?;
         let mut _long_slot = None;
-        if super::parse::is_long(&request.text) {
+        if super::parse::is_long([&*request.text]) {
             let active = node.active().enter(info(node, workspaces, &request));
             let slot = wait_for_extra_slot(node.long_slots(), workspaces, &active, began + request.timeout);
             _long_slot = Some(span::timed("query_queue", slot).await?);
@@ -107,6 +107,28 @@ pub fn run<'a>(node: &'a QueryHandle, workspaces: &'a Federation, request: Query
         blocked::check_query(node, workspaces, &request.text, &expr)?;
         run_charged(node, workspaces, request, &expr, began, Class::Query).await
     })
+}
+
+/// Waits for a slot for long queries if a request that is no query needs one to parse `texts`. The caller keeps it until it has answered.
+///
+/// # Errors
+/// Too many requests are waiting, or no slot became free within the query timeout.
+pub async fn long_slot(node: &QueryHandle, workspaces: &Federation, texts: &[&str]) -> Result<Option<Place>, QueryError> {
+    if !super::parse::is_long(texts.iter().copied()) {
+        return Ok(None);
+    }
+    let now_ms = node.cluster().clock().now_ms();
+    let active = node.active().enter(QueryInfo {
+        workspace: workspaces.name(),
+        text: texts.join(" "),
+        start_ms: now_ms,
+        end_ms: now_ms,
+        step_ms: 0,
+        client: String::new(),
+        arrived_ms: now_ms,
+    });
+    let deadline = Instant::now() + node.cluster().config().query.timeout;
+    wait_for_extra_slot(node.long_slots(), workspaces, &active, deadline).await.map(Some)
 }
 
 /// As [`run`], for a rule, whose text is already parsed. Rules go before other queries, and blocked queries do not apply to them.

@@ -12,12 +12,14 @@ const INLINE_BYTES_MAX: usize = 16 << 10;
 /// A query with more tokens is long. Its syntax tree and its plan take about 640 bytes for each.
 const SHORT_TOKENS_MAX: usize = 2048;
 
-/// Whether a query needs one of the slots for long queries before it is parsed. The operators of a regular expression count as tokens,
-/// except `|`: a list of values needs no automaton.
-pub(crate) fn is_long(text: &str) -> bool {
-    if text.len() <= SHORT_TOKENS_MAX {
-        return false;
-    }
+/// Whether the queries or selectors of a request need one of the slots for long queries before they are parsed.
+pub(crate) fn is_long<'a>(texts: impl IntoIterator<Item = &'a str> + Clone) -> bool {
+    let bytes: usize = texts.clone().into_iter().map(str::len).sum();
+    bytes > SHORT_TOKENS_MAX && texts.into_iter().map(count_tokens).sum::<usize>() > SHORT_TOKENS_MAX
+}
+
+/// The operators of a regular expression count as tokens, except `|`: a list of values needs no automaton.
+fn count_tokens(text: &str) -> usize {
     let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b':' | b'.');
     let mut bytes = text.bytes().peekable();
     let mut tokens = 0;
@@ -34,7 +36,7 @@ pub(crate) fn is_long(text: &str) -> bool {
         }
         tokens += usize::from(!first.is_ascii_whitespace());
     }
-    tokens > SHORT_TOKENS_MAX
+    tokens
 }
 
 /// Parses and checks a query.
@@ -69,6 +71,8 @@ mod tests {
 
     #[test]
     fn c16_operators_make_a_query_long_and_lists_of_values_do_not() {
+        assert!(is_long(["a{b='c'}"; 1000]));
+        let is_long = |text: &str| is_long([text]);
         let sum = "+a".repeat(SHORT_TOKENS_MAX / 2);
         for start in ["a", r#"a{b="\"'"}"#, r"a{b=`\`}", "a # it's\n"] {
             assert!(is_long(&format!("{start}{sum}")), "{start}");

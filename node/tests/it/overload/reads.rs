@@ -167,6 +167,8 @@ async fn c16_long_queries_and_lists_of_definitions() {
         let alternatives = (0..20_000).map(|number| format!("a{number}.*b1")).collect::<Vec<_>>().join("|");
         let request = node.caller.request(0, Method::POST, "/api/v1/query").form(&[("query", format!("a{{b=~`{alternatives}`}}"))]);
         node.load_and_succeed("a long regular expression", request).await;
+        let request = node.caller.request(0, Method::POST, "/api/v1/series").form(&[("match[]", format!("a{{b=~`{alternatives}`}}"))]);
+        node.load_and_succeed("a long selector", request).await;
     };
     Canary::beside(&canaries, PAGE_DELAY_MAX, loads).await;
 }
