@@ -46,15 +46,23 @@ fn damage_samples(folder: &Path, t: i64) -> Vec<PathBuf> {
 
 #[tokio::test]
 async fn damaged_files_of_one_node_are_found_and_replaced_while_every_node_goes_on_answering() {
-    damage_is_repaired("--storage.scrub-period=1s").await;
+    damage_is_repaired("--storage.scrub-period=1s", SHORT_WINDOW).await;
 }
 
 #[tokio::test]
 async fn damage_that_a_query_meets_is_repaired_long_before_the_scrubber_would_come_by() {
-    damage_is_repaired("--storage.scrub-period=14d").await;
+    damage_is_repaired("--storage.scrub-period=14d", SHORT_WINDOW).await;
 }
 
-async fn damage_is_repaired(scrub_period: &str) {
+#[tokio::test]
+async fn c14_a_delete_can_be_undone_while_a_repair_waits_for_it() {
+    damage_is_repaired("--storage.scrub-period=1s", "--storage.undo-window=1d").await;
+}
+
+/// A delete stays pending for a day, but a repair waits for it no longer than this window.
+const SHORT_WINDOW: &str = "--storage.undo-window=1s";
+
+async fn damage_is_repaired(scrub_period: &str, undo_window: &str) {
     let dir = tempfile::tempdir().unwrap();
     let flags = ["--web.enable-admin-api=true", scrub_period, "--self-metrics.interval=0s"];
     let mut up = Up::ready(3, &dir, &flags);
@@ -68,14 +76,19 @@ async fn damage_is_repaired(scrub_period: &str) {
     let url = format!("{}/api/v1/admin/tsdb/delete_series", caller.urls[0]);
     let deleted = caller.client.post(url).form(&[("match[]", "gone")]).send().await.unwrap();
     assert_eq!(deleted.status(), StatusCode::NO_CONTENT);
-    // The delete stays pending for a day, but a repair waits no longer than this window.
     assert_eq!(up.stop().code(), Some(0));
-    let mut up = Up::ready(3, &dir, &[&flags[..], &["--storage.undo-window=1s"]].concat());
+    let mut up = Up::ready(3, &dir, &[&flags[..], &[undo_window]].concat());
     // A database that runs removes files meanwhile.
     let damaged = up.kill_and(2, || damage_samples(&up.data.join("node-2/chunkdb/rocks"), t));
     assert!(!damaged.is_empty(), "samples are on the disk");
     up.wait_back(2..=2);
     let caller = Caller::new(&up);
+    if undo_window != SHORT_WINDOW {
+        let is_found = || async { (metric(&caller, 1, "flotilla_quarantined_days").await >= Some(1.0)).then_some(()) };
+        eventually_async("the damage is found", is_found).await;
+        caller.succeed(reqwest::Method::POST, "/workspaces/default/undo/deletes/1", "").await;
+        assert_eq!(caller.result(1, "count_over_time(gone[2h])", t).await[0]["value"][1], SAMPLES.to_string());
+    }
     let (mut found, mut repaired, mut quarantined) = (None, None, None);
     for _ in 0..1200 {
         let total = caller.result(1, "sum(count_over_time(kept[2h]))", t).await;

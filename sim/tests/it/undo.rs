@@ -155,10 +155,49 @@ impl<'c> Story<'c> {
         self.deletes.iter_mut().for_each(|delete| delete.is_purged = true);
     }
 
+    /// Lets a node measure little free space until no removal is pending. Its own next measurement ends the shortage.
+    async fn run_low_on_disk(&mut self) {
+        let node = self.node();
+        let workspace = |node: &api::ApiHandle| {
+            let meta = node.cluster().meta().get();
+            let record = &meta.workspaces["default"];
+            (meta.is_disk_low(record), record.service.removals.list.iter().any(meta::removal::Removal::is_pending))
+        };
+        let deadline_ms = self.cluster.now_ms() + 30_000;
+        while node.inspect(workspace) != Some((true, false)) {
+            assert!(self.cluster.now_ms() < deadline_ms, "a low disk leaves removals pending");
+            node.inspect(|node| node.cluster().disk_state().record(1, 1));
+            self.cluster.sleep(Duration::from_millis(10)).await;
+        }
+        self.deletes.iter_mut().for_each(|delete| delete.is_purged = true);
+        self.cluster.eventually("the disk has room", TIMEOUT, async || node.inspect(workspace).filter(|(is_low, _)| !is_low)).await;
+    }
+
+    /// Checks that a backup has the visible samples, and no others.
+    async fn back_up(&mut self) {
+        let node = self.node();
+        self.run_job(node, "/cluster/backups?workspace=default").await;
+        let restored = self.run_job(node, "/cluster/backups/newest/restore?workspace=default&as=copy").await;
+        let copy = format!("/workspaces/{}", restored["workspaces"][0].as_str().unwrap());
+        assert_eq!(matrix(node, &copy, "query?query=m[30d]").await, self.expected(|_| true));
+        call(node, "DELETE", &copy, "").await.assert_status(202);
+    }
+
+    async fn run_job(&self, node: Node<'_>, path: &str) -> Value {
+        let id = call(node, "POST", path, "").await.assert_status(200).json()["data"]["id"].take();
+        let ended = async || {
+            let jobs = data(node, "/cluster/backup-jobs").await;
+            jobs.as_array().unwrap().iter().find(|job| job["id"] == id && job["state"] != "running").cloned()
+        };
+        let job = self.cluster.eventually("the job ends", TIMEOUT, ended).await;
+        assert_eq!(job["state"], "succeeded", "{job}");
+        job
+    }
+
     async fn step(&mut self) {
         let some_delete =
             self.deletes.len().checked_sub(1).map(|last| self.random.within(last.saturating_sub(2) as u64..=last as u64) as usize);
-        match (self.random.within(0..=19), some_delete) {
+        match (self.random.within(0..=21), some_delete) {
             (0..=1, _) => self.write().await,
             (2..=4, _) => {
                 let series = self.random.within(0..=SERIES - 1);
@@ -179,6 +218,8 @@ impl<'c> Story<'c> {
                 reshard(self.node(), self.shards).await;
             }
             (15, _) => self.cluster.sleep(self.random.millis(5_000, 60_000)).await,
+            (16, _) => self.run_low_on_disk().await,
+            (17, _) => self.back_up().await,
             _ => self.delete().await,
         }
     }
@@ -189,14 +230,14 @@ impl<'c> Story<'c> {
         for node in self.nodes {
             assert_eq!(stored(node).await, self.expected(|_| true), "{}", node.name());
             // The result cache keeps this one.
-            let history = matrix(node, &format!("query_range?query=m&start={start_s}&end={end_s}&step=3600")).await;
+            let history = matrix(node, "", &format!("query_range?query=m&start={start_s}&end={end_s}&step=3600")).await;
             assert_eq!(history, self.expected(|sample| sample.timestamp_ms < self.today_ms), "{}", node.name());
         }
     }
 }
 
-async fn matrix(node: Node<'_>, query: &str) -> Samples {
-    let result = call(node, "GET", &format!("/api/v1/{query}"), "").await.assert_status(200).json()["data"]["result"].take();
+async fn matrix(node: Node<'_>, prefix: &str, query: &str) -> Samples {
+    let result = call(node, "GET", &format!("{prefix}/api/v1/{query}"), "").await.assert_status(200).json()["data"]["result"].take();
     let sample = |pair: &Value| (pair[0].as_i64().unwrap() * 1000, pair[1].as_str().unwrap().parse().unwrap());
     let series =
         |one: &Value| (one["metric"]["i"].as_str().unwrap().to_owned(), one["values"].as_array().unwrap().iter().map(sample).collect());
@@ -204,7 +245,7 @@ async fn matrix(node: Node<'_>, query: &str) -> Samples {
 }
 
 async fn stored(node: Node<'_>) -> Samples {
-    matrix(node, "query?query=m[30d]").await
+    matrix(node, "", "query?query=m[30d]").await
 }
 
 async fn newest_removal(node: Node<'_>) -> Value {
@@ -220,7 +261,10 @@ async fn set_retention(node: Node<'_>, days: u32) {
 fn c14_generated_mistakes_leave_no_trace_after_an_undo_and_no_samples_after_their_window() {
     scenario::run(async |cluster| {
         let window = format!("--storage.undo-window={}s", WINDOW_MS / 1000);
-        let flags = [NO_USAGE_TRACKING, &window, "--cluster.initial-shards=2", "--cluster.scale-lead=2s"];
+        let backups = tempfile::tempdir().unwrap();
+        let backup_url = format!("--backup.url=file://{}", backups.path().display());
+        let flags =
+            [NO_USAGE_TRACKING, &window, &backup_url, "--storage.min-free=1", "--cluster.initial-shards=2", "--cluster.scale-lead=2s"];
         let mut random = cluster.random("undo");
         let nodes = if random.chance(60) { cluster.start_with_cold_store(&flags).await } else { cluster.start(&flags).await };
         wait_level(&nodes).await;

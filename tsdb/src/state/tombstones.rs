@@ -248,7 +248,7 @@ mod tests {
         assert_eq!(cut(5), (vec![1, 9, 10, 31], Some(21)));
         assert_eq!(cut(9), (vec![1, 9, 10, 15, 21, 31], None));
         assert_eq!(
-            [(4, (1, 9)), (4, (1, 10)), (5, (9, 14)), (8, (30, 40)), (9, (0, 99))].map(|(i, span)| deleted.spares(i, span)),
+            [(4, 1, 9), (4, 1, 10), (5, 9, 14), (8, 30, 40), (9, 0, 99)].map(|(i, first, last)| deleted.spares(i, first, last)),
             [true, false, true, false, true]
         );
         assert_eq!(tombstones.meeting(21, 40).len(), 1);

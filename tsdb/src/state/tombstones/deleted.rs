@@ -62,7 +62,7 @@ impl Deleted {
     }
 
     /// Whether nothing is deleted of what a chunk with this log index holds from `first_ms` to `last_ms`.
-    pub(crate) fn spares(&self, log_index: u64, (first_ms, last_ms): (Timestamp, Timestamp)) -> bool {
+    pub(crate) fn spares(&self, log_index: u64, first_ms: Timestamp, last_ms: Timestamp) -> bool {
         self.hiding().all(|span| span.log_index <= log_index || span.last_ms < first_ms || last_ms < span.first_ms)
     }
 

@@ -200,7 +200,7 @@ impl Merger {
     fn add_gist(&mut self, stored: &mut StoredPages, at: usize, page: usize, deleted: &Deleted) -> Result<(), Corruption> {
         let Page { log_index, column, .. } = stored.pages[page];
         let span = stored.span(page);
-        let may_thin = self.is_alone[at] && stored.is_reducible(page) && deleted.spares(log_index, span);
+        let may_thin = self.is_alone[at] && stored.is_reducible(page) && deleted.spares(log_index, span.0, span.1);
         let Some(values) = (if may_thin { stored.reduced(page)? } else { None }) else {
             if deleted.is_empty() {
                 return self.runs.add_page(log_index, |samples| stored.decode(page, samples));

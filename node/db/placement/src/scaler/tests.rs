@@ -562,3 +562,29 @@ fn c8_generations_older_than_retention_are_forgotten_with_the_shards_that_no_oth
     world.settle();
     assert_eq!(world.shards.len(), 1);
 }
+
+#[test]
+fn c14_generations_stay_for_30_days_after_a_lowered_retention_is_final() {
+    use meta::removal::{ChangeOrigin, RemovalCommand};
+    use meta::retention::DAY_MS;
+    let mut world = World::new(3);
+    change(&mut world, 1);
+    world.meta.level = meta::LEVEL_UNDO;
+    world.meta.workspaces.get_mut("w").unwrap().limits.retention_ms = 300 * DAY_MS;
+    let origin = |now_ms| ChangeOrigin { author: None, now_ms, window_ms: DAY_MS };
+    let now_ms = world.now_ms;
+    let command = meta::service::ServiceCommand::Configure {
+        retention_ms: Some(DAY_MS),
+        out_of_order_window_ms: None,
+        late_window_ms: None,
+        rule_query_offset_s: None,
+        label_set_limits: None,
+    };
+    let command = Box::new(MetaCommand::Serve { id: "w".to_owned(), command, token: None, now_ms });
+    world.meta.apply(MetaCommand::Tracked { origin: origin(now_ms), command });
+    let final_ms = now_ms + DAY_MS;
+    world.meta.apply(MetaCommand::Removal { id: "w".to_owned(), origin: origin(final_ms), command: RemovalCommand::Expire });
+    assert_eq!(world.record().kept_retention_ms(), DAY_MS);
+    assert_eq!(overdue(world.record(), final_ms + 30 * DAY_MS - 1), None);
+    assert!(matches!(overdue(world.record(), final_ms + 30 * DAY_MS), Some(MetaCommand::RetireGenerations { .. })));
+}
