@@ -1,15 +1,16 @@
 //! Background work: every task has a name, is counted, and ends when the node drains.
 
 mod panics;
+mod query_threads;
 
 pub use panics::{essential, isolated, watch_panics};
 
 use futures::future::BoxFuture;
+use query_threads::QueryThreads;
 use std::any::Any;
 use std::future::Future;
 use std::sync::OnceLock;
 use std::time::Duration;
-use tokio::runtime::{Builder, Runtime};
 use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -90,20 +91,8 @@ pub fn start_evaluating(work: impl FnOnce() + Send + 'static) {
 }
 
 fn spawn_evaluation(job: Job) -> JoinHandle<Outcome> {
-    /// Beside a thread of the usual niceness, 0, one gets a quarter of a core.
-    const NICENESS: i32 = 5;
-    static THREADS: OnceLock<Option<Runtime>> = OnceLock::new();
-    let start = || {
-        // Where the kernel refuses, queries are as important as all else.
-        let go_behind = || {
-            let _ = sched::go_behind(NICENESS, LONG_SLICE);
-        };
-        Builder::new_current_thread().thread_name("query").on_thread_start(go_behind).build().ok()
-    };
-    match THREADS.get_or_init(start) {
-        Some(threads) => threads.spawn_blocking(job),
-        None => spawn_blocking(job),
-    }
+    static THREADS: OnceLock<QueryThreads> = OnceLock::new();
+    THREADS.get_or_init(|| QueryThreads::new(crate::compute::cores())).spawn(job)
 }
 
 /// The tasks of one node; cheap to clone.

@@ -1,0 +1,77 @@
+//! The threads that evaluate queries. The kernel shares the CPU among threads, so fifty of them at one niceness would starve the few that
+//! carry writes and Raft's heartbeats. Those beyond two for each core therefore have a much lower priority.
+
+use super::{Job, LONG_SLICE, Outcome, spawn_blocking};
+use std::sync::Arc;
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
+
+const REGULAR_PER_CORE: usize = 2;
+/// Beside a thread of the usual niceness, 0, such a thread gets a quarter of a core.
+const REGULAR_NICENESS: i32 = 5;
+/// Six of these weigh as much as a regular one.
+const OVERFLOW_NICENESS: i32 = 13;
+
+/// Two pools, because a thread cannot raise its priority again. A pool that cannot be built is `None`.
+pub(super) struct QueryThreads {
+    regular: Option<Runtime>,
+    overflow: Option<Runtime>,
+    free_regular: Arc<Semaphore>,
+}
+
+impl QueryThreads {
+    pub(super) fn new(cores: usize) -> Self {
+        let free_regular = Arc::new(Semaphore::new(cores * REGULAR_PER_CORE));
+        Self { regular: pool(REGULAR_NICENESS), overflow: pool(OVERFLOW_NICENESS), free_regular }
+    }
+
+    pub(super) fn spawn(&self, job: Job) -> JoinHandle<Outcome> {
+        let permit = Arc::clone(&self.free_regular).try_acquire_owned().ok();
+        let threads = if permit.is_some() { &self.regular } else { &self.overflow };
+        let job: Job = Box::new(move || {
+            let _permit = permit;
+            job()
+        });
+        match threads {
+            Some(threads) => threads.spawn_blocking(job),
+            None => spawn_blocking(job),
+        }
+    }
+}
+
+fn pool(niceness: i32) -> Option<Runtime> {
+    // Where the kernel refuses, queries are as important as all else.
+    let lower_priority = move || {
+        let _ = sched::go_behind(niceness, LONG_SLICE);
+    };
+    Builder::new_current_thread().thread_name("query").on_thread_start(lower_priority).build().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rustix::process::getpriority_process;
+    use std::sync::Barrier;
+
+    #[test]
+    fn c16_only_the_threads_beyond_two_for_each_core_have_the_lower_priority() {
+        let own = getpriority_process(None).unwrap();
+        let threads = QueryThreads::new(1);
+        let waiter = Builder::new_current_thread().build().unwrap();
+        for _ in 0..2 {
+            let all_run = Arc::new(Barrier::new(4));
+            let start = |_| {
+                let all_run = Arc::clone(&all_run);
+                threads.spawn(Box::new(move || {
+                    all_run.wait();
+                    Box::new(getpriority_process(None).unwrap())
+                }))
+            };
+            let found = [(); 4].map(start).map(|job| *waiter.block_on(job).unwrap().downcast::<i32>().unwrap());
+            // A process that is niced already may keep its niceness.
+            let is_expected = |(found, wanted): (&i32, i32)| *found == wanted || (own > wanted && *found == own);
+            assert!(found.iter().zip([5, 5, 13, 13]).all(is_expected), "{found:?}");
+        }
+    }
+}
