@@ -36,7 +36,7 @@ fn damage_samples(folder: &Path, t: i64) -> Vec<PathBuf> {
         let begins = days.iter().any(|day| bytes.windows(4).take(16).any(|at| at == [day[0], day[1], 0, 0]));
         if begins {
             // Inside the first block of data: what describes the file as a whole would keep the database from opening.
-            bytes[100] ^= 0x55;
+            bytes[40] ^= 0x55;
             fs::write(&path, bytes).unwrap();
             damaged.push(path);
         }
@@ -44,71 +44,105 @@ fn damage_samples(folder: &Path, t: i64) -> Vec<PathBuf> {
     damaged
 }
 
+const SCRUB_OFTEN: &str = "--storage.scrub-period=1s";
+const SHORT_WINDOW: &str = "--storage.undo-window=1s";
+
 #[tokio::test]
 async fn damaged_files_of_one_node_are_found_and_replaced_while_every_node_goes_on_answering() {
-    damage_is_repaired("--storage.scrub-period=1s", SHORT_WINDOW).await;
+    let mut site = Site::with_a_delete(&[SCRUB_OFTEN, SHORT_WINDOW]).await;
+    let damaged = site.damage();
+    site.assert_repaired(&damaged).await;
 }
 
 #[tokio::test]
 async fn damage_that_a_query_meets_is_repaired_long_before_the_scrubber_would_come_by() {
-    damage_is_repaired("--storage.scrub-period=14d", SHORT_WINDOW).await;
+    let mut site = Site::with_a_delete(&["--storage.scrub-period=14d", SHORT_WINDOW]).await;
+    let damaged = site.damage();
+    site.assert_repaired(&damaged).await;
 }
 
 #[tokio::test]
 async fn c14_a_delete_can_be_undone_while_a_repair_waits_for_it() {
-    damage_is_repaired("--storage.scrub-period=1s", "--storage.undo-window=1d").await;
+    let mut site = Site::with_a_delete(&[SCRUB_OFTEN]).await;
+    let damaged = site.damage();
+    let caller = Caller::new(&site.up);
+    let is_found = || async { (metric(&caller, 1, "flotilla_quarantined_days").await >= Some(1.0)).then_some(()) };
+    eventually_async("the damage is found", is_found).await;
+    caller.succeed(reqwest::Method::POST, "/workspaces/default/undo/deletes/1", "").await;
+    site.assert_repaired(&damaged).await;
+    assert_eq!(caller.result(1, "count_over_time(gone[2h])", site.t).await[0]["value"][1], SAMPLES.to_string());
 }
 
-/// A delete stays pending for a day, but a repair waits for it no longer than this window.
-const SHORT_WINDOW: &str = "--storage.undo-window=1s";
+#[tokio::test]
+async fn c14_a_repair_purges_a_delete_after_waiting_for_one_window() {
+    let mut site = Site::with_a_delete(&[]).await;
+    // The delete keeps its window of a day.
+    assert_eq!(site.up.stop().code(), Some(0));
+    site.up = Up::ready(3, &site.dir, &[SCRUB_OFTEN, SHORT_WINDOW]);
+    site.damage();
+    let caller = Caller::new(&site.up);
+    let is_purged = || async { (caller.data("/workspaces/default/undo").await["removals"][0]["cause"] == "it was purged").then_some(()) };
+    eventually_async("the delete is purged", is_purged).await;
+}
 
-async fn damage_is_repaired(scrub_period: &str, undo_window: &str) {
-    let dir = tempfile::tempdir().unwrap();
-    let flags = ["--web.enable-admin-api=true", scrub_period, "--self-metrics.interval=0s"];
-    let mut up = Up::ready(3, &dir, &flags);
-    let caller = Caller::new(&up);
-    let t = now_ms() / 1000 * 1000;
-    let samples: Vec<(i64, f64)> = (0..SAMPLES).map(|i| (t - (SAMPLES - i) * 10_000, 1.0)).collect();
-    let gone = vec![series(&[("__name__", "gone")], &samples)];
-    caller.store(0, gone).await;
-    store(&caller, t).await;
-    // No sample of it comes back, but the repair has to ask when its newest was.
-    let url = format!("{}/api/v1/admin/tsdb/delete_series", caller.urls[0]);
-    let deleted = caller.client.post(url).form(&[("match[]", "gone")]).send().await.unwrap();
-    assert_eq!(deleted.status(), StatusCode::NO_CONTENT);
-    assert_eq!(up.stop().code(), Some(0));
-    let mut up = Up::ready(3, &dir, &[&flags[..], &[undo_window]].concat());
-    // A database that runs removes files meanwhile.
-    let damaged = up.kill_and(2, || damage_samples(&up.data.join("node-2/chunkdb/rocks"), t));
-    assert!(!damaged.is_empty(), "samples are on the disk");
-    up.wait_back(2..=2);
-    let caller = Caller::new(&up);
-    if undo_window != SHORT_WINDOW {
-        let is_found = || async { (metric(&caller, 1, "flotilla_quarantined_days").await >= Some(1.0)).then_some(()) };
-        eventually_async("the damage is found", is_found).await;
-        caller.succeed(reqwest::Method::POST, "/workspaces/default/undo/deletes/1", "").await;
-        assert_eq!(caller.result(1, "count_over_time(gone[2h])", t).await[0]["value"][1], SAMPLES.to_string());
+/// Three nodes with samples on their disks, up to the time `t`.
+struct Site {
+    up: Up,
+    dir: tempfile::TempDir,
+    t: i64,
+}
+
+impl Site {
+    async fn with_a_delete(flags: &[&str]) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let up = Up::ready(3, &dir, &[&["--web.enable-admin-api=true", "--self-metrics.interval=0s"], flags].concat());
+        let caller = Caller::new(&up);
+        let t = now_ms() / 1000 * 1000;
+        let samples: Vec<(i64, f64)> = (0..SAMPLES).map(|i| (t - (SAMPLES - i) * 10_000, 1.0)).collect();
+        let gone = vec![series(&[("__name__", "gone")], &samples)];
+        caller.store(0, gone).await;
+        store(&caller, t).await;
+        // No sample of it comes back, but the repair has to ask when its newest was.
+        let url = format!("{}/api/v1/admin/tsdb/delete_series", caller.urls[0]);
+        let deleted = caller.client.post(url).form(&[("match[]", "gone")]).send().await.unwrap();
+        assert_eq!(deleted.status(), StatusCode::NO_CONTENT);
+        Self { up, dir, t }
     }
-    let (mut found, mut repaired, mut quarantined) = (None, None, None);
-    for _ in 0..1200 {
-        let total = caller.result(1, "sum(count_over_time(kept[2h]))", t).await;
-        assert_eq!(total[0]["value"][1], (SAMPLES * SERIES).to_string(), "never a wrong answer");
-        found = metric(&caller, 1, "flotilla_scrubbed_damaged_parts_total").await;
-        repaired = metric(&caller, 1, "flotilla_day_repairs_total{outcome=\"repaired\"}").await;
-        quarantined = metric(&caller, 1, "flotilla_quarantined_days").await;
-        if found >= Some(1.0) && repaired >= Some(1.0) && quarantined == Some(0.0) {
-            break;
+
+    /// Damages the files of the second node, and returns them.
+    fn damage(&mut self) -> Vec<PathBuf> {
+        let Self { up, t, .. } = self;
+        // A database that runs removes files meanwhile.
+        let damaged = up.kill_and(2, || damage_samples(&up.data.join("node-2/chunkdb/rocks"), *t));
+        assert!(!damaged.is_empty(), "samples are on the disk");
+        up.wait_back(2..=2);
+        damaged
+    }
+
+    async fn assert_repaired(&self, damaged: &[PathBuf]) {
+        let t = self.t;
+        let caller = Caller::new(&self.up);
+        let (mut found, mut repaired, mut quarantined) = (None, None, None);
+        for _ in 0..1200 {
+            let total = caller.result(1, "sum(count_over_time(kept[2h]))", t).await;
+            assert_eq!(total[0]["value"][1], (SAMPLES * SERIES).to_string(), "never a wrong answer");
+            found = metric(&caller, 1, "flotilla_scrubbed_damaged_parts_total").await;
+            repaired = metric(&caller, 1, "flotilla_day_repairs_total{outcome=\"repaired\"}").await;
+            quarantined = metric(&caller, 1, "flotilla_quarantined_days").await;
+            if found >= Some(1.0) && repaired >= Some(1.0) && quarantined == Some(0.0) {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    assert!(found >= Some(1.0) && repaired >= Some(1.0) && quarantined == Some(0.0), "{found:?} {repaired:?} {quarantined:?}");
-    assert!(damaged.iter().any(|file| !file.exists()), "what cannot be read is gone: {damaged:?}");
-    assert_eq!(metric(&caller, 1, "flotilla_chunkdb_background_errors").await, Some(0.0));
-    for node in 0..3 {
-        let last = caller.result(node, "sum by (i) (sum_over_time(kept[2h]))", t).await;
-        let expected = (0..SAMPLES).map(|i| i % 17).sum::<i64>().to_string();
-        assert_eq!(last.as_array().unwrap().len(), usize::try_from(SERIES).unwrap());
-        assert!(last.as_array().unwrap().iter().all(|one| one["value"][1] == expected), "node {node}: {last}");
+        assert!(found >= Some(1.0) && repaired >= Some(1.0) && quarantined == Some(0.0), "{found:?} {repaired:?} {quarantined:?}");
+        assert!(damaged.iter().any(|file| !file.exists()), "what cannot be read is gone: {damaged:?}");
+        assert_eq!(metric(&caller, 1, "flotilla_chunkdb_background_errors").await, Some(0.0));
+        for node in 0..3 {
+            let last = caller.result(node, "sum by (i) (sum_over_time(kept[2h]))", t).await;
+            let expected = (0..SAMPLES).map(|i| i % 17).sum::<i64>().to_string();
+            assert_eq!(last.as_array().unwrap().len(), usize::try_from(SERIES).unwrap());
+            assert!(last.as_array().unwrap().iter().all(|one| one["value"][1] == expected), "node {node}: {last}");
+        }
     }
 }
 

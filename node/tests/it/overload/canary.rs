@@ -17,7 +17,7 @@ pub(super) const EGRESS: &str = "--egress.allow=127.0.0.0/8";
 const WRITE_INTERVAL: Duration = Duration::from_millis(500);
 const WRITES_PER_INCIDENT: usize = 10;
 /// Each incident has a new series, as a new pod would.
-const RULES: &str = "groups: [{name: canary, interval: 1s, rules: [{alert: Incident, expr: 'canary_incident > 0'},
+const RULES: &str = "groups: [{name: canary, interval: INTERVAL, rules: [{alert: Incident, expr: 'canary_incident > 0'},
     {alert: Gone, expr: 'absent_over_time(canary[30s])'}]}]";
 
 pub(super) struct Canary {
@@ -28,6 +28,7 @@ pub(super) struct Canary {
     /// When the first sample of each incident was sent.
     incidents: RefCell<Vec<Instant>>,
     acknowledged_ms: RefCell<Vec<i64>>,
+    slowest_write_ms: Cell<i64>,
     /// Whether the workspace causes the pressure, so that its queries may be refused.
     is_culprit: bool,
 }
@@ -35,11 +36,16 @@ pub(super) struct Canary {
 impl Canary {
     /// Starts a canary in `default`, where tests apply their pressure, and one in a new workspace.
     pub(super) async fn pair(caller: &Caller) -> [Self; 2] {
-        let other = caller.create_workspace().await;
-        [Box::pin(Self::start(caller, "default")).await, Box::pin(Self::start(caller, &other)).await]
+        Self::pair_with(caller, "1s").await
     }
 
-    async fn start(caller: &Caller, workspace: &str) -> Self {
+    /// The same, with another interval of their rules.
+    pub(super) async fn pair_with(caller: &Caller, interval: &str) -> [Self; 2] {
+        let other = caller.create_workspace().await;
+        [Box::pin(Self::start(caller, "default", interval)).await, Box::pin(Self::start(caller, &other, interval)).await]
+    }
+
+    async fn start(caller: &Caller, workspace: &str, interval: &str) -> Self {
         let pages = Arc::<Mutex<BTreeMap<String, Instant>>>::default();
         let received = Arc::clone(&pages);
         let webhook = async move |body: String| {
@@ -58,11 +64,12 @@ receivers: [{{name: none}}, {{name: hook, webhook_configs: [{{url: '{url}/'}}]}}
             pages,
             incidents: RefCell::default(),
             acknowledged_ms: RefCell::default(),
+            slowest_write_ms: Cell::default(),
             is_culprit: workspace == "default",
         };
         caller.succeed(Method::POST, &canary.path("/mimir/api/v1/alerts"), alerting::alertmanager::definition::wrap(&config, &[])).await;
         canary.step().await;
-        caller.succeed(Method::PUT, &canary.path("/config/v1/rules/canary"), RULES).await;
+        caller.succeed(Method::PUT, &canary.path("/config/v1/rules/canary"), RULES.replace("INTERVAL", interval)).await;
         eventually_async("the first page", || async { canary.pages.lock().contains_key("Incident0").then_some(()) }).await;
         canary
     }
@@ -82,6 +89,7 @@ receivers: [{{name: none}}, {{name: hook, webhook_configs: [{{url: '{url}/'}}]}}
         }
         send(remote_write(self.caller.request(0, Method::POST, &self.path("/api/v1/write")), &write_request(all))).await.expect(204);
         self.acknowledged_ms.borrow_mut().push(time_ms);
+        self.slowest_write_ms.set(self.slowest_write_ms.get().max(now_ms() - time_ms));
     }
 
     async fn query(&self) {
@@ -110,6 +118,7 @@ receivers: [{{name: none}}, {{name: hook, webhook_configs: [{{url: '{url}/'}}]}}
         };
         tokio::join!(pressure, futures::future::join_all(writes), futures::future::join_all(queries));
         for canary in canaries {
+            let _ = writeln!(std::io::stderr(), "{}: the slowest write took {} ms", canary.workspace, canary.slowest_write_ms.get());
             assert!(!canary.pages.lock().contains_key("Gone"), "{}: a false page", canary.workspace);
         }
         for canary in canaries {

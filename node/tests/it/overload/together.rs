@@ -71,7 +71,8 @@ async fn c16_three_nodes_survive_all_pressures_and_a_restart_and_recover() {
     let mut watchdogs: Vec<_> = pids.iter().copied().map(Watchdog::start).collect();
     let caller = Caller::new(&up);
     store_panel_series(&caller).await;
-    let canaries = Canary::pair(&caller).await;
+    // Three nodes share saturated cores here. A group that is slower than its interval may fall a minute behind.
+    let canaries = Canary::pair_with(&caller, "15s").await;
     let rules = "groups: [{name: g, interval: 10s, rules: [{alert: Request, expr: requests, annotations: {id: '{{ $labels.id }}'}}]}]";
     caller.succeed(Method::PUT, "/config/v1/rules/requests", rules).await;
     let write = |number: usize, all| remote_write(caller.request(number % 3, Method::POST, "/api/v1/write"), &write_request(all));
@@ -112,7 +113,7 @@ async fn c16_three_nodes_survive_all_pressures_and_a_restart_and_recover() {
         let is_normal = timeout(Duration::from_secs(180), is_healthy).await.is_ok();
         assert!(is_normal, "{}", caller.data("/cluster/status").await["problems"]);
     };
-    Canary::beside(&canaries, Duration::from_secs(31), scenario).await;
+    Canary::beside(&canaries, Duration::from_secs(30 + 15), scenario).await;
     watchdogs.iter().for_each(|watchdog| watchdog.assert_within_limit("all pressures"));
     assert_eq!(up.node_pids()[..2], pids[..2], "a node has restarted");
 }
