@@ -397,6 +397,8 @@ impl Run<'_> {
         // What is there of a partial result must still be evaluated.
         let partial_patience = now + PARTIAL_PATIENCE.min(self.job.deadline.saturating_duration_since(now) / 2);
         let deadline = if self.job.partial_response { partial_patience } else { patience(self.job.deadline) };
+        // A fragment that downloads blocks its thread without using a core.
+        let threads_max = if self.job.memory.downloads().is_allowed() { usize::MAX } else { base::compute::cores() };
         Ok(Question {
             workspace: workspace.id.clone(),
             encoded: OnceLock::new(),
@@ -415,8 +417,7 @@ impl Run<'_> {
             memory: self.job.memory.clone(),
             cancelled: Arc::clone(&self.job.cancelled),
             stale_reads: member.stale_reads.clone(),
-            // A fragment that downloads blocks its thread without using a core.
-            threads: LocalQueue::new(if self.job.memory.downloads().is_allowed() { usize::MAX } else { base::compute::cores() }),
+            threads: LocalQueue::new(self.job.memory.evaluation(), threads_max),
         })
     }
 

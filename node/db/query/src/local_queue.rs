@@ -1,6 +1,6 @@
 //! Evaluates the local shards of one query on a few threads. A thread for each shard would cost more than a small fragment does.
 
-use base::task;
+use base::task::{self, Evaluation};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::fmt;
@@ -18,6 +18,7 @@ struct State {
     jobs: VecDeque<Job>,
     /// How many more threads may start.
     spare_threads: usize,
+    kind: Evaluation,
 }
 
 impl fmt::Debug for LocalQueue {
@@ -27,8 +28,8 @@ impl fmt::Debug for LocalQueue {
 }
 
 impl LocalQueue {
-    pub(crate) fn new(threads_max: usize) -> Self {
-        Self(Arc::new(Mutex::new(State { jobs: VecDeque::new(), spare_threads: threads_max })))
+    pub(crate) fn new(kind: Evaluation, threads_max: usize) -> Self {
+        Self(Arc::new(Mutex::new(State { jobs: VecDeque::new(), spare_threads: threads_max, kind })))
     }
 
     /// Runs `work` when a thread is free. Returns `None` if it panics.
@@ -47,9 +48,10 @@ impl LocalQueue {
         state.jobs.push_back(job);
         let Some(spare_threads) = state.spare_threads.checked_sub(1) else { return };
         state.spare_threads = spare_threads;
+        let kind = state.kind;
         drop(state);
         let queue = self.clone();
-        task::start_evaluating(move || {
+        task::start_evaluating(kind, move || {
             while let Some(job) = queue.pop() {
                 // The job's caller sees that it has no result.
                 let _ = catch_unwind(AssertUnwindSafe(job));
@@ -72,7 +74,7 @@ mod tests {
 
     #[tokio::test]
     async fn jobs_share_a_thread_and_a_panic_fails_only_its_job() {
-        let (queue, (release, released)) = (LocalQueue::new(1), oneshot::channel());
+        let (queue, (release, released)) = (LocalQueue::new(Evaluation::Query, 1), oneshot::channel());
         let thread = || std::thread::current().id();
         let first = queue.run(move || released.blocking_recv().map(|()| thread()).unwrap());
         let failing = queue.run(|| -> u8 { panic!("a bug") });

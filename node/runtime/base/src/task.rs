@@ -4,6 +4,7 @@ mod panics;
 mod query_threads;
 
 pub use panics::{essential, isolated, watch_panics};
+pub use query_threads::Evaluation;
 
 use futures::future::BoxFuture;
 use query_threads::QueryThreads;
@@ -76,23 +77,38 @@ pub fn preemptible<T>(work: impl FnOnce() -> T) -> T {
 /// # Errors
 /// See [`blocking`].
 pub async fn evaluating<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
-    run_on(spawn_evaluation, work).await
+    evaluating_for(Evaluation::Query, work).await
 }
 
-/// As [`evaluating`], for work that delivers its results itself.
-pub fn start_evaluating(work: impl FnOnce() + Send + 'static) {
+/// As [`evaluating`], for a query or a rule.
+///
+/// # Errors
+/// See [`blocking`].
+pub async fn evaluating_for<T: Send + 'static>(kind: Evaluation, work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
+    let spawn: fn(Job) -> JoinHandle<Outcome> = match kind {
+        Evaluation::Query => |job| spawn_evaluation(Evaluation::Query, job),
+        Evaluation::Rule => |job| spawn_evaluation(Evaluation::Rule, job),
+    };
+    run_on(spawn, work).await
+}
+
+/// As [`evaluating_for`], for work that delivers its results itself.
+pub fn start_evaluating(kind: Evaluation, work: impl FnOnce() + Send + 'static) {
     if model::threads::are_inline() {
         return work();
     }
-    spawn_evaluation(Box::new(move || {
-        work();
-        Box::new(())
-    }));
+    spawn_evaluation(
+        kind,
+        Box::new(move || {
+            work();
+            Box::new(())
+        }),
+    );
 }
 
-fn spawn_evaluation(job: Job) -> JoinHandle<Outcome> {
+fn spawn_evaluation(kind: Evaluation, job: Job) -> JoinHandle<Outcome> {
     static THREADS: OnceLock<QueryThreads> = OnceLock::new();
-    THREADS.get_or_init(|| QueryThreads::new(crate::compute::cores())).spawn(job)
+    THREADS.get_or_init(|| QueryThreads::new(crate::compute::cores())).spawn(kind, job)
 }
 
 /// The tasks of one node; cheap to clone.

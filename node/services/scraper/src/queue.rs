@@ -25,7 +25,6 @@ use db_client::Workspace;
 use db_client::scrape::ScrapeBatch;
 use parking_lot::Mutex;
 use segments::{Medium, Segments};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -45,8 +44,6 @@ pub struct WriteQueue {
     backlog: Mutex<Backlog<Write>>,
     spool: Mutex<Segments>,
     interruption: Mutex<Interruption>,
-    /// The workspaces whose batches in memory wait for the ingestion rate.
-    rate_limited: Mutex<BTreeSet<String>>,
     /// Set when a stopping node no longer waits for writes.
     is_closing: AtomicBool,
 }
@@ -58,7 +55,6 @@ impl WriteQueue {
             backlog: Mutex::new(Backlog::new(usize::try_from(bytes_max).unwrap_or(usize::MAX))),
             spool: Mutex::default(),
             interruption: Mutex::new(Interruption::Start(now)),
-            rate_limited: Mutex::default(),
             is_closing: AtomicBool::new(false),
         }
     }

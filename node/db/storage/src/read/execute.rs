@@ -224,7 +224,7 @@ impl PeerFragment {
         // A download must not keep memory from an older request.
         let Some(execution) = claim.attempt(Box::pin(ready)).await.transpose()? else { return Ok(Attempt::Aborted) };
         let sender = self.sender.clone();
-        let work = task::evaluating(move || {
+        let work = task::evaluating_for(claim.evaluation(), move || {
             // A simulation has one thread, which must not block.
             let (mut attempt, mut buffered) = (Attempt::Finished, Vec::new());
             execution.run(&mut |outcome| {

@@ -14,6 +14,7 @@ use super::downloads::Downloads;
 use super::fragment_service::ReadError;
 use super::scatter::attempt_deadline;
 use crate::metrics;
+use base::task::Evaluation;
 use futures::future::BoxFuture;
 use ledger::{Capacity, Event, Key, Ledger};
 use parking_lot::Mutex;
@@ -238,6 +239,12 @@ impl Claim {
     #[must_use]
     pub fn ticket(&self) -> Ticket {
         Ticket { may_download: self.0.downloads.is_allowed(), ..self.0.key.0 }
+    }
+
+    /// Whether it is for a query or a rule.
+    #[must_use]
+    pub fn evaluation(&self) -> Evaluation {
+        if self.0.key.0.is_rule { Evaluation::Rule } else { Evaluation::Query }
     }
 
     /// What the request reads from the cold store.

@@ -1,5 +1,6 @@
 //! The threads that evaluate queries. The kernel shares the CPU among threads, so fifty of them at one niceness would starve the few that
-//! carry writes and Raft's heartbeats. Those beyond two for each core therefore have a much lower priority.
+//! carry writes and Raft's heartbeats. Those beyond two for each core therefore have a much lower priority. Rules count
+//! their threads separately, so that a flood of queries does not lower theirs.
 
 use super::{Job, LONG_SLICE, Outcome, spawn_blocking};
 use std::sync::Arc;
@@ -10,24 +11,36 @@ use tokio::task::JoinHandle;
 const REGULAR_PER_CORE: usize = 2;
 /// Beside a thread of the usual niceness, 0, such a thread gets a quarter of a core.
 const REGULAR_NICENESS: i32 = 5;
-/// Six of these weigh as much as a regular one.
-const OVERFLOW_NICENESS: i32 = 13;
+/// Twelve of these weigh as much as a regular one.
+const OVERFLOW_NICENESS: i32 = 16;
+
+/// What a thread evaluates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Evaluation {
+    /// A query of a client, or other work that gives way to writes.
+    Query,
+    /// The query of a rule.
+    Rule,
+}
 
 /// Two pools, because a thread cannot raise its priority again. A pool that cannot be built is `None`.
 pub(super) struct QueryThreads {
     regular: Option<Runtime>,
     overflow: Option<Runtime>,
-    free_regular: Arc<Semaphore>,
+    /// The regular threads that are free for queries, and for rules.
+    free_for_queries: Arc<Semaphore>,
+    free_for_rules: Arc<Semaphore>,
 }
 
 impl QueryThreads {
     pub(super) fn new(cores: usize) -> Self {
-        let free_regular = Arc::new(Semaphore::new(cores * REGULAR_PER_CORE));
-        Self { regular: pool(REGULAR_NICENESS), overflow: pool(OVERFLOW_NICENESS), free_regular }
+        let free = || Arc::new(Semaphore::new(cores * REGULAR_PER_CORE));
+        Self { regular: pool(REGULAR_NICENESS), overflow: pool(OVERFLOW_NICENESS), free_for_queries: free(), free_for_rules: free() }
     }
 
-    pub(super) fn spawn(&self, job: Job) -> JoinHandle<Outcome> {
-        let permit = Arc::clone(&self.free_regular).try_acquire_owned().ok();
+    pub(super) fn spawn(&self, kind: Evaluation, job: Job) -> JoinHandle<Outcome> {
+        let free = if kind == Evaluation::Rule { &self.free_for_rules } else { &self.free_for_queries };
+        let permit = Arc::clone(free).try_acquire_owned().ok();
         let threads = if permit.is_some() { &self.regular } else { &self.overflow };
         let job: Job = Box::new(move || {
             let _permit = permit;
@@ -50,6 +63,7 @@ fn pool(niceness: i32) -> Option<Runtime> {
 
 #[cfg(test)]
 mod tests {
+    use super::Evaluation::{Query, Rule};
     use super::*;
     use rustix::process::getpriority_process;
     use std::sync::Barrier;
@@ -60,18 +74,22 @@ mod tests {
         let threads = QueryThreads::new(1);
         let waiter = Builder::new_current_thread().build().unwrap();
         for _ in 0..2 {
-            let all_run = Arc::new(Barrier::new(4));
-            let start = |_| {
+            let all_run = Arc::new(Barrier::new(6));
+            let start = |kind| {
                 let all_run = Arc::clone(&all_run);
-                threads.spawn(Box::new(move || {
-                    all_run.wait();
-                    Box::new(getpriority_process(None).unwrap())
-                }))
+                threads.spawn(
+                    kind,
+                    Box::new(move || {
+                        all_run.wait();
+                        Box::new(getpriority_process(None).unwrap())
+                    }),
+                )
             };
-            let found = [(); 4].map(start).map(|job| *waiter.block_on(job).unwrap().downcast::<i32>().unwrap());
+            let found =
+                [Query, Query, Query, Rule, Rule, Rule].map(start).map(|job| *waiter.block_on(job).unwrap().downcast::<i32>().unwrap());
             // A process that is niced already may keep its niceness.
             let is_expected = |(found, wanted): (&i32, i32)| *found == wanted || (own > wanted && *found == own);
-            assert!(found.iter().zip([5, 5, 13, 13]).all(is_expected), "{found:?}");
+            assert!(found.iter().zip([5, 5, 16, 5, 5, 16]).all(is_expected), "{found:?}");
         }
     }
 }

@@ -6,7 +6,7 @@ use super::spool::{self, SEGMENT_SAMPLES};
 use super::turn::{self, PRECEDENCE_MAX};
 use super::vacancy::{StoredReports, Vacancies};
 use super::writer::retry_pause;
-use super::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, current_workspace};
+use super::{RETRY_PAUSE_MIN, current_workspace};
 use crate::{ScraperHandle, metrics, scheduler};
 use base::task::{blocking, isolated};
 use db_client::Workspace;
@@ -166,18 +166,6 @@ impl Backfill {
         let mut progressed_at = Instant::now();
         loop {
             let workspace = current_workspace(&self.node, &self.id, first.header.created_ms)?;
-            if is_expired(&self.node, &workspace, first) {
-                return None;
-            }
-            if self.blocked_at.elapsed() >= PRECEDENCE_MAX {
-                self.node.lists.set_spooled_since(&self.id, None);
-                // From now on the spool gets only the part of the ingestion rate that newer scrapes leave.
-                if self.node.queue.rate_limited.lock().contains(&self.id) {
-                    sleep(RETRY_PAUSE_MAX).await;
-                    progressed_at = Instant::now();
-                    continue;
-                }
-            }
             let results = join_all(batches.iter().map(|batch| batch.write(&workspace))).await;
             let failures: Vec<Option<WriteFailureKind>> = results.into_iter().map(|result| Some(result.err()?.kind)).collect();
             let pauses: Vec<Option<Duration>> = failures.iter().map(|failure| retry_pause((*failure)?)).collect();
@@ -189,6 +177,12 @@ impl Backfill {
             } else if progressed_at.max(self.blocked_at).elapsed() >= RATE_LIMITED_MAX {
                 metrics::scrapes::count_dropped(&self.id, batches.iter().map(|batch| batch.samples()).sum());
                 return Some(());
+            }
+            if self.blocked_at.elapsed() >= PRECEDENCE_MAX {
+                self.node.lists.set_spooled_since(&self.id, None);
+            }
+            if is_expired(&self.node, &workspace, first) {
+                return None;
             }
             batches = batches.into_iter().zip(pauses).filter_map(|(batch, pause)| pause.map(|_| batch)).collect();
             sleep(pause).await;

@@ -39,7 +39,6 @@ pub(super) async fn run(node: Arc<ScraperHandle>, workspace: String) {
         let has_work = writer.step().await;
         metrics::scrapes::set_queue_bytes(&writer.workspace, writer.node.queue.backlog.lock().bytes(&writer.workspace));
         if !has_work {
-            writer.set_rate_limited(false);
             return;
         }
     }
@@ -62,11 +61,6 @@ impl QueueWriter {
 
     fn is_closing(&self) -> bool {
         self.node.queue.is_closing.load(Ordering::Relaxed)
-    }
-
-    fn set_rate_limited(&self, is_limited: bool) {
-        let mut workspaces = self.node.queue.rate_limited.lock();
-        _ = if is_limited { workspaces.insert(self.workspace.clone()) } else { workspaces.remove(&self.workspace) };
     }
 
     fn is_half_full(&self) -> bool {
@@ -94,7 +88,6 @@ impl QueueWriter {
             () = turn::until(must_spool) => vec![Some(WriteFailureKind::Unavailable(Duration::ZERO)); round.len()],
         };
         self.is_blocked = failures.iter().any(|failure| matches!(failure, Some(WriteFailureKind::Unavailable(_))));
-        self.set_rate_limited(failures.iter().any(|failure| matches!(failure, Some(WriteFailureKind::RateLimited(_)))));
         if !self.is_blocked {
             self.progressed_at = Instant::now();
         }
