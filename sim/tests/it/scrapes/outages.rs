@@ -123,6 +123,7 @@ fn a_spool_that_drains_slowly_delays_newer_scrapes_by_two_minutes() {
         let now_ms = cluster.now_ms();
         wait_for_slots(one, TARGETS, now_ms).await;
         assert!(cluster.now_ms() < now_ms + 15_000 && !files(one).is_empty(), "{} ms", cluster.now_ms() - now_ms);
+        assert_eq!(one.metric(DROPPED).await.unwrap_or(0.0), 0.0);
     });
 }
 

@@ -26,6 +26,10 @@ const PASS_SEGMENTS_MAX: usize = 64;
 const ROUND_TARGETS_MAX: usize = 256;
 /// Scrapes are dropped if the ingestion rate admits none of their round for this long. They are then larger than its burst.
 const RATE_LIMITED_MAX: Duration = Duration::from_secs(30);
+/// Once newer scrapes no longer wait, the spool pauses for as long as the default burst takes to refill. It then gets what they leave of
+/// the ingestion rate, and has ten times as long before a drop.
+const OVERDUE_PAUSE: Duration = Duration::from_secs(10);
+const OVERDUE_RATE_LIMITED_MAX: Duration = Duration::from_secs(300);
 
 /// The task of one workspace. It runs while the workspace has segments.
 struct Backfill {
@@ -170,22 +174,25 @@ impl Backfill {
             let failures: Vec<Option<WriteFailureKind>> = results.into_iter().map(|result| Some(result.err()?.kind)).collect();
             let pauses: Vec<Option<Duration>> = failures.iter().map(|failure| retry_pause((*failure)?)).collect();
             let Some(pause) = pauses.iter().flatten().min().copied() else { return Some(()) };
+            let is_overdue = self.blocked_at.elapsed() >= PRECEDENCE_MAX;
+            let limited_max = if is_overdue { OVERDUE_RATE_LIMITED_MAX } else { RATE_LIMITED_MAX };
             if pauses.contains(&None) {
                 progressed_at = Instant::now();
             } else if failures.iter().any(|failure| matches!(failure, Some(WriteFailureKind::Unavailable(_)))) {
                 self.blocked_at = Instant::now();
-            } else if progressed_at.max(self.blocked_at).elapsed() >= RATE_LIMITED_MAX {
+            } else if progressed_at.max(self.blocked_at).elapsed() >= limited_max {
                 metrics::scrapes::count_dropped(&self.id, batches.iter().map(|batch| batch.samples()).sum());
                 return Some(());
             }
-            if self.blocked_at.elapsed() >= PRECEDENCE_MAX {
+            let gives_way = self.blocked_at.elapsed() >= PRECEDENCE_MAX;
+            if gives_way {
                 self.node.lists.set_spooled_since(&self.id, None);
             }
             if is_expired(&self.node, &workspace, first) {
                 return None;
             }
             batches = batches.into_iter().zip(pauses).filter_map(|(batch, pause)| pause.map(|_| batch)).collect();
-            sleep(pause).await;
+            sleep(if gives_way { OVERDUE_PAUSE } else { pause }).await;
         }
     }
 }
