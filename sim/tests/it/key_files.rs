@@ -85,8 +85,10 @@ fn c11_the_old_key_is_not_needed_after_rotations_with_generated_power_losses() {
                 node.stop().await;
                 node.restart().await;
             }
-            let waiting = wait_state(nodes[0], "pending").await;
-            assert!(waiting["notes"].to_string().contains(&format!("in the key file of node {}.", nodes[2].name())), "{waiting}");
+            // The first node learns the keys of the second with its next ping.
+            let note = format!("in the key file of node {}.", nodes[2].name());
+            let is_noted = async || wait_state(nodes[0], "pending").await["notes"].to_string().contains(&note).then_some(());
+            cluster.eventually("the status names the last node", TIMEOUT, is_noted).await;
             nodes[2].restart().await;
             tenants.push(add_tenant(nodes[2]).await);
             for _ in 0..2 {
