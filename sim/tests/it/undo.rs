@@ -155,7 +155,8 @@ impl<'c> Story<'c> {
         self.deletes.iter_mut().for_each(|delete| delete.is_purged = true);
     }
 
-    /// Lets a node measure little free space until no removal is pending. Its own next measurement ends the shortage.
+    /// Lets a node measure little free space until no removal is pending. Its own measurement interrupts the shortage for a quarter of each
+    /// second, which can be when the meta leader looks. A restart shifts that phase.
     async fn run_low_on_disk(&mut self) {
         let node = self.node();
         let workspace = |node: &api::ApiHandle| {
@@ -163,9 +164,14 @@ impl<'c> Story<'c> {
             let record = &meta.workspaces["default"];
             (meta.is_disk_low(record), record.service.removals.list.iter().any(meta::removal::Removal::is_pending))
         };
-        let deadline_ms = self.cluster.now_ms() + 30_000;
+        let mut rounds = 0;
         while node.inspect(workspace) != Some((true, false)) {
-            assert!(self.cluster.now_ms() < deadline_ms, "a low disk leaves removals pending");
+            rounds += 1;
+            assert!(rounds < 3000, "a low disk leaves removals pending: {:?}", node.inspect(workspace));
+            if rounds % 500 == 0 {
+                self.cluster.sleep(self.random.millis(0, 1000)).await;
+                node.restart().await;
+            }
             node.inspect(|node| node.cluster().disk_state().record(1, 1));
             self.cluster.sleep(Duration::from_millis(10)).await;
         }
