@@ -4,7 +4,7 @@
 //! measurement. Between two measurements there are only estimates, which can defer a part but never reject it. The exception is a flood of
 //! `ALERTS` series: the pages of their rule group wait for the write, and the next evaluation writes them again.
 //!
-//! As the room shrinks, new series are refused in the order of [`Rank`], by the findings of [`super::growth`].
+//! As the room shrinks, new series are refused in the order of `Rank`, by the findings of [`super::growth`].
 
 mod grants;
 #[cfg(test)]

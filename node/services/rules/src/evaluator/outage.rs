@@ -48,7 +48,7 @@ const MEMORY_MS: i64 = 3_600_000;
 /// The length of a list of outages.
 const LISTED_MAX: usize = 16;
 
-/// A time in which writes to a workspace may have failed. One without a length is a [refusal](Outage::is_refusal).
+/// A time in which writes to a workspace may have failed. One without a length is a refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Outage {
