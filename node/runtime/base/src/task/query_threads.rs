@@ -88,8 +88,9 @@ mod tests {
             let found =
                 [Query, Query, Query, Rule, Rule, Rule].map(start).map(|job| *waiter.block_on(job).unwrap().downcast::<i32>().unwrap());
             // A process that is niced already may keep its niceness.
-            let is_expected = |(found, wanted): (&i32, i32)| *found == wanted || (own > wanted && *found == own);
-            assert!(found.iter().zip([5, 5, 16, 5, 5, 16]).all(is_expected), "{found:?}");
+            for (niceness, wanted) in found.into_iter().zip([5, 5, 16, 5, 5, 16]) {
+                assert!(niceness == wanted || (own > wanted && niceness == own), "{found:?}");
+            }
         }
     }
 }
