@@ -31,6 +31,8 @@ impl HeadFile {
 pub struct Head {
     /// The segments of the newest checkpoint, and then those that follow it.
     pub(crate) log: Vec<HeadFile>,
+    /// How many of those belong to the checkpoint of an agent.
+    pub(crate) agent_checkpoint_segments: usize,
     pub(crate) out_of_order_log: Vec<HeadFile>,
     pub(crate) chunk_files: Vec<HeadFile>,
     /// What could not be listed, or is missing.
@@ -51,6 +53,8 @@ impl Head {
         if let Some(checkpoint) = numbered(&wal, "checkpoint.").unwrap_or_default().pop() {
             head.log = head.segments(&checkpoint.path, Some(0));
             head.log.iter_mut().for_each(|segment| segment.may_be_torn = false);
+            // A server always creates this directory, and an agent never does.
+            head.agent_checkpoint_segments = if directory.join("chunks_head").exists() { 0 } else { head.log.len() };
             first = checkpoint.number.saturating_add(1);
         }
         let segments = head.segments(&wal, Some(first));

@@ -98,7 +98,9 @@ impl Head {
         self.errors.into_iter().try_for_each(|error| replay.damaged(error))?;
         self.log.iter().try_for_each(|segment| replay.declare_all(segment))?;
         replay.by_labels = HashMap::new();
-        self.log.iter().try_for_each(|segment| replay.segment(segment, Order::Ascending))?;
+        let (checkpoint, later) = self.log.split_at(self.agent_checkpoint_segments);
+        let with_samples = if has_only_placeholders(checkpoint) { later } else { &self.log };
+        with_samples.iter().try_for_each(|segment| replay.segment(segment, Order::Ascending))?;
         self.out_of_order_log.iter().try_for_each(|segment| replay.segment(segment, Order::Any))?;
         self.chunk_files.iter().try_for_each(|file| replay.chunk_file(file))
     }
@@ -111,6 +113,24 @@ fn records(segment: &HeadFile) -> impl Iterator<Item = Result<Record, HeadError>
         Err(error) => (None, Some(Err(error))),
     };
     records.into_iter().flatten().chain(error)
+}
+
+/// Whether an agent has written this checkpoint from its memory. Each record of samples then has a zero for each series of the record
+/// before it, only to note the time of that series' last sample.
+fn has_only_placeholders(checkpoint: &[HeadFile]) -> bool {
+    let mut declared = Vec::new();
+    checkpoint.iter().flat_map(records).all(|record| {
+        let Ok(record) = record else { return false };
+        let Ok(samples) = LoggedSamples::of(&record.bytes) else { return false };
+        let Some(samples) = samples else {
+            let reference = |declaration| if let Ok(Declaration::Series { reference, .. }) = declaration { Some(reference) } else { None };
+            declared = declarations(&record.bytes).filter_map(reference).collect();
+            return true;
+        };
+        let is_zero = |sample: &LoggedSample| matches!(sample.value, Value::Float(value) if value.to_bits() == 0);
+        let zeros = samples.map(|sample| sample.ok().filter(is_zero).map(|sample| sample.reference));
+        zeros.eq(declared.drain(..).map(Some))
+    })
 }
 
 impl<E> Replay<'_, E> {

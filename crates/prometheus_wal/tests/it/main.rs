@@ -278,3 +278,24 @@ fn head_chunks_supply_what_the_logs_have_lost() {
     assert_eq!([intact.redundant, intact.damage.len(), both.redundant, both.damage.len()], [1, 0, 0, 2]);
     assert_eq!(replay(&[("chunks_head/000001", &chunks)], 10).unknown, 2);
 }
+
+#[test]
+fn the_zeros_that_an_agent_puts_into_a_checkpoint_are_no_samples() {
+    let segment = |records: &[Vec<u8>]| {
+        let mut segment = Vec::new();
+        records.iter().for_each(|record| writer::append(&mut segment, record, Compression::Snappy));
+        segment
+    };
+    let sample = |reference, time_ms, value| writer::samples(2, &[Point { reference, time_ms, value }]);
+    let values = |checkpoint: &[Vec<u8>], other_file: &str| {
+        let later = segment(&[sample(1, 20, 7), sample(1, 30, 8)]);
+        let files = [("wal/checkpoint.00000000/00000000", &segment(checkpoint)[..]), ("wal/00000001", &later), (other_file, &[])];
+        replay(&files, i64::MIN).content.into_values().collect::<Vec<_>>().join(" ")
+    };
+    let from_memory = |time_ms| vec![writer::series(1, "a"), sample(1, time_ms, 0), writer::series(2, "b"), sample(2, 5, 0)];
+    assert_eq!(values(&from_memory(30), "lock"), "7 8");
+    assert_eq!(values(&[from_memory(30), vec![writer::series(3, "deleted")]].concat(), "lock"), "7 8");
+    assert_eq!(values(&from_memory(10), "chunks_head/000001"), "0 7 8 0");
+    assert_eq!(values(&[from_memory(10), vec![sample(2, 6, 0)]].concat(), "lock"), "0 7 8 0 0");
+    assert_eq!(values(&[writer::series(1, "a"), sample(1, 10, 6)], "lock"), "6 7 8");
+}
