@@ -120,6 +120,31 @@ fn i33_a_follower_whose_syncs_hang_loses_its_work_and_earns_it_back_slowly() {
 }
 
 #[test]
+fn i22_a_leader_with_a_full_disk_hands_over_to_voters_on_probation() {
+    scenario::run(async |cluster| {
+        let (_load, [full, second, third]) = Load::start(cluster, FAST).await;
+        let is_on_probation = |node: Node<'_>| node.inspect(|node| node.cluster().is_on_probation()) == Some(true);
+        for node in [second, third] {
+            node.disk().stall(Duration::from_secs(8));
+            cluster.eventually("it is on probation", TIMEOUT, async || is_on_probation(node).then_some(())).await;
+            cluster.eventually("it works again", TIMEOUT, async || impairments(full).await.is_empty().then_some(())).await;
+            node.ready().await;
+        }
+        cluster.eventually("one node leads all", TIMEOUT, async || (led_groups(second) + led_groups(third) == 0).then_some(())).await;
+        // The node measures its real disk in each round, so the shortage is repeated.
+        for _ in 0..500 {
+            full.inspect(|node| node.cluster().disk_state().record(3, 4));
+            cluster.sleep(Duration::from_millis(10)).await;
+            if led_groups(full) == 0 {
+                break;
+            }
+        }
+        assert!(is_on_probation(second) && is_on_probation(third));
+        assert_eq!(led_groups(full), 0);
+    });
+}
+
+#[test]
 fn i33_of_two_nodes_that_cannot_reach_each_other_one_steps_aside_and_both_take_writes() {
     scenario::run(async |cluster| {
         let (load, [one, two, three]) = Load::start(cluster, FAST).await;

@@ -21,21 +21,29 @@ pub(crate) struct Heir {
     pub(crate) store: StoreId,
     /// Entries that it lacks, as far as is known.
     pub(crate) lag: u64,
+    /// Whether it would rather not lead, as on probation.
+    pub(crate) is_unfit: bool,
 }
 
 /// Who could lead a group that is led here: the voters that answer, are fit, and lack little.
+///
+/// A leader with a full disk takes no writes at all, so it also accepts an unfit voter that stays and has free space.
 pub(crate) fn heirs<'a>(node: &'a PlacementHandle, status: &'a GroupStatus) -> impl Iterator<Item = Heir> + 'a {
-    let unfit = node.cluster().liveness().unfit_stores();
+    let cluster = node.cluster();
+    let unfit = cluster.liveness().unfit_stores();
     let last = status.last_log_index.unwrap_or(0);
     let others = status.voters.iter().filter(|(replica, _)| status.is_leader && **replica != status.replica);
-    let is_fit = move |store: StoreId| {
-        !unfit.contains(&store) && !node.cluster().is_silent_for(store, SILENT_AFTER) && !node.cluster().should_avoid(store)
-    };
-    let answering = others.filter(move |(_, store)| is_fit(**store));
-    let all = answering.map(move |(replica, store)| {
+    let all = others.map(move |(replica, store)| {
         let matched = status.matched.get(replica).copied().flatten().unwrap_or(0);
-        Heir { replica: *replica, store: *store, lag: last.saturating_sub(matched) }
+        Heir { replica: *replica, store: *store, lag: last.saturating_sub(matched), is_unfit: unfit.contains(store) }
     });
+    let takes_writes = move |store: StoreId| {
+        let meta = cluster.meta().get();
+        let is_short = meta.stores.get(&store.0).and_then(|record| record.disk).is_some_and(|disk| disk.is_short());
+        !is_short && !meta.is_draining(store) && !cluster.conditions().all().get(&store).is_some_and(|reported| reported.is_stopping)
+    };
+    let all = all.filter(move |heir| !heir.is_unfit || (cluster.disk_state().is_full() && takes_writes(heir.store)));
+    let all = all.filter(move |heir| !cluster.is_silent_for(heir.store, SILENT_AFTER) && !cluster.should_avoid(heir.store));
     all.filter(|heir| heir.lag <= LAG_MAX)
 }
 

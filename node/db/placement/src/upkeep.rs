@@ -74,7 +74,7 @@ async fn hand_over_all(node: &PlacementHandle) -> bool {
     let mut given: BTreeMap<StoreId, usize> = BTreeMap::new();
     for batch in groups.chunks(TRANSFERS_MAX) {
         let transfers = batch.iter().filter_map(|group| {
-            let heir = heirs(node, &group.status()).min_by_key(|heir| (heir.lag, given.get(&heir.store).copied()))?;
+            let heir = heirs(node, &group.status()).min_by_key(|heir| (heir.is_unfit, heir.lag, given.get(&heir.store).copied()))?;
             *given.entry(heir.store).or_default() += 1;
             Some(hand_over(node, group, heir))
         });

@@ -34,7 +34,7 @@ fn status(voters: &[u64], learners: &[u64], behind: &[u64]) -> GroupStatus {
 }
 
 fn heir(replica: u64) -> Heir {
-    Heir { replica: ReplicaId(replica), store: StoreId(replica), lag: 0 }
+    Heir { replica: ReplicaId(replica), store: StoreId(replica), lag: 0, is_unfit: false }
 }
 
 /// All members but the `dead` ones respond. The nodes of these still count as reachable, so they are among the heirs.
