@@ -71,7 +71,7 @@ async fn c16_three_nodes_survive_all_pressures_and_a_restart_and_recover() {
     let mut watchdogs: Vec<_> = pids.iter().copied().map(Watchdog::start).collect();
     let caller = Caller::new(&up);
     store_panel_series(&caller).await;
-    // Three nodes share saturated cores here. A group that is slower than its interval may fall a minute behind.
+    // Three nodes share saturated cores here.
     let canaries = Canary::pair_with(&caller, "15s").await;
     let rules = "groups: [{name: g, interval: 10s, rules: [{alert: Request, expr: requests, annotations: {id: '{{ $labels.id }}'}}]}]";
     caller.succeed(Method::PUT, "/config/v1/rules/requests", rules).await;

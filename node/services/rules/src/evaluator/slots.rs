@@ -12,8 +12,9 @@ use rule_definitions::settings::Settings;
 /// A group that has fallen behind replays at most so many slots, and so much time.
 const CATCH_UP_SLOTS_MAX: i64 = 60;
 const CATCH_UP_MS_MAX: i64 = 3_600_000;
-/// How far a group may fall behind if its evaluations take longer than its interval, so that it cannot catch up.
-const OVERRUN_LAG_MS_MAX: i64 = 60_000;
+/// How far a group may fall behind if its evaluations take longer than its interval, so that it cannot catch up. Prometheus
+/// skips to the present, and the lag delays every page.
+const OVERRUN_LAG_MS_MAX: i64 = 15_000;
 
 /// The times at which a group is evaluated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,7 +86,8 @@ mod tests {
 
     #[test]
     fn a_group_that_cannot_catch_up_skips_to_the_newest_slot() {
-        assert_eq!(next(10, 70, true), (10, 0));
+        assert_eq!(next(10, 25, true), (10, 0));
+        assert_eq!(next(10, 26, true), (20, 1));
         assert_eq!(next(10, 75, true), (70, 6));
     }
 
