@@ -150,3 +150,12 @@ fn a_flood_of_alerts_is_rejected_where_other_series_are_deferred() {
     (0..2).for_each(|_| leader.measure(room));
     assert_eq!(leader.write(&alerts, true).accepted, 101);
 }
+
+#[test]
+#[should_panic(expected = "NewSeries")]
+fn a_hundred_alerts_are_deferred_like_other_series() {
+    let mut leader = Leader::after_explosion(1);
+    (0..2).for_each(|_| leader.measure(Room { bytes: 0, overdraft_bytes: 60_000, ..Room::default() }));
+    assert_eq!(leader.write(&series("up", "web", 0..1), false).accepted, 1);
+    leader.write(&series("ALERTS", "web", 0..100), true);
+}
