@@ -64,7 +64,7 @@ def request(url, data=None, method=None, headers=None, context=None):
     body = data.encode() if isinstance(data, str) else data
     try:
         with opener.open(urllib.request.Request(url, body, headers or {}, method=method), timeout=30) as response:
-            return response.status, response.read().decode()
+            return response.status, response.read().decode(errors="replace")
     except urllib.error.HTTPError as error:
         with error:
             return error.code, error.read().decode()

@@ -16,6 +16,8 @@ class Profiles(unittest.TestCase):
         cls.cluster = cls.enterClassContext(Cluster(nodes=2))
         for url in cls.cluster.urls:
             wait_for("the workspace", lambda url=url: query(url, "vector(1)"))
+        if "without profilers" in request(f"{cls.cluster.urls[0]}/debug/pprof/heap")[1]:
+            raise unittest.SkipTest("needs the optimized binary")
         # Go compiles the tool from its own sources, and downloads nothing.
         environment = os.environ | {"GOTOOLCHAIN": "local", "GOPROXY": "off", "GOCACHE": f"{TOOLS}-go/cache"}
         cls.pprof = run(f"{TOOLS}-go/bin/go", "tool", "-n", "pprof", env=environment).stdout.strip()
