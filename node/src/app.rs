@@ -9,7 +9,8 @@ use crate::services::Services;
 use crate::{metrics, recover};
 use api::access;
 use api::admin::profiles::Sampler;
-use api::replacement::basic_auth;
+use api::replacement::web_guard;
+use api::server::prefix::with_prefix;
 use api::server::router::{self, Shared};
 use api::server::serve::{Drained, ServeLimits, serve};
 use api::{ApiHandle, ApiParts};
@@ -48,6 +49,7 @@ use tokio_util::task::AbortOnDropHandle;
 const HTTP_DRAIN: Duration = Duration::from_secs(10);
 /// Time that background tasks get at the end.
 const TASK_DRAIN: Duration = Duration::from_secs(5);
+const READINESS_POLL: Duration = Duration::from_millis(100);
 
 /// Why a node could not start.
 #[derive(Debug, thiserror::Error)]
@@ -83,13 +85,24 @@ pub enum AppError {
     /// Certificates.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The `basic_auth_users` of `flotilla prometheus`.
+    /// The data directory does not fit `--trial`, or its absence.
+    #[error(transparent)]
+    Trial(#[from] replacement::trial::TrialError),
+    /// A socket cannot be opened.
+    #[error("HTTP listener: {source} (--web.listen-address={address})")]
+    Listen {
+        /// Its address.
+        address: Address,
+        /// Why not.
+        source: io::Error,
+    },
+    /// The web configuration of `flotilla prometheus`.
     #[error("--web.config.file {}: {source}", path.display())]
-    Users {
+    WebGuard {
         /// The file.
         path: PathBuf,
         /// What is wrong.
-        source: basic_auth::UsersError,
+        source: web_guard::WebGuardError,
     },
     /// The client that exports spans.
     #[error("--tracing.ca-file: {0}")]
@@ -123,6 +136,8 @@ fn run_until_signal(config: Config, stop_on: StopOn, sampler: Option<Box<dyn Sam
         let hangups = signals.reload_on_hangup(&config).map_err(io_error("signal handlers"))?;
         let exposition = metrics::install();
         let exporter = SpanExporter::new(&config).map_err(AppError::SpanExporter)?;
+        tracing::info!(version = env!("CARGO_PKG_VERSION"), data = %config.node.data.display(), "starting Flotilla");
+        replacement::trial::prepare_directory(&config)?;
         connections::raise_descriptor_limit();
         conditions::log_at_start(&config);
         // Before anything is written: a wrong key leaves the directory as it is.
@@ -140,6 +155,7 @@ fn run_until_signal(config: Config, stop_on: StopOn, sampler: Option<Box<dyn Sam
             }
         };
         started.node.profiles().install(sampler);
+        started.node.cluster().tasks().spawn("readiness log", log_readiness(Arc::clone(&started.node)));
         started.node.cluster().tasks().spawn("memory guard", crate::memory_guard::run(Arc::clone(started.node.ingest())));
         if let Some(exporter) = exporter {
             started.node.cluster().tasks().spawn("span export", exporter.run(Arc::clone(started.node.cluster().tracer())));
@@ -163,6 +179,14 @@ fn run_until_signal(config: Config, stop_on: StopOn, sampler: Option<Box<dyn Sam
         }
         Ok(())
     })
+}
+
+/// Logs when the node first becomes ready.
+async fn log_readiness(node: Arc<ApiHandle>) {
+    while api::health::missing(&node).is_some() {
+        tokio::time::sleep(READINESS_POLL).await;
+    }
+    tracing::info!(url = node.cluster().config().external_url(), "the node is ready");
 }
 
 /// Runs a node on a simulated machine. Calls `serving` once the node serves, and stops the node gracefully when that returns.
@@ -194,16 +218,25 @@ struct Door {
 }
 
 async fn open_door<H: Host>(config: &Config, host: &H, tls: &Tls) -> Result<Door, AppError> {
-    let http = host.bind(&config.web.listen_address).await.map_err(|source| AppError::Io { what: "HTTP listener", source })?;
+    let Replacement { route_prefix, external_path, mut listen_addresses, changes, web_file, .. } =
+        config.replacement.clone().unwrap_or_default();
+    if listen_addresses.is_empty() {
+        listen_addresses.push(config.web.listen_address.clone());
+    }
+    let mut http = Vec::new();
+    for address in listen_addresses {
+        let address = if config.replacement.is_some() { replacement::resolve_as_go(address).await } else { address };
+        http.push(host.bind(&address).await.map_err(|source| AppError::Listen { address: address.clone(), source })?);
+        tracing::info!(%address, tls = tls.web.is_some(), "listening for HTTP");
+    }
     let shared = Shared::new(config.web.cors_origin.clone());
     let http_stop = CancellationToken::new();
     let limits =
         ServeLimits { connections: connections::HttpBudget::current(config).incoming, drain: HTTP_DRAIN, ..ServeLimits::default() };
-    let Replacement { route_prefix, changes, users_file, .. } = config.replacement.clone().unwrap_or_default();
     let routes = router::build(shared.clone().limited_to(changes)).merge(api::ui::files::router(crate::UI_ASSETS, &config.auth));
-    let mut routes = router::with_prefix(routes, &route_prefix);
-    if let Some(path) = users_file {
-        routes = basic_auth::guard(routes, &path, config.auth.is_on).map_err(|source| AppError::Users { path, source })?;
+    let mut routes = with_prefix(routes, &route_prefix, &external_path);
+    if let Some(path) = web_file {
+        routes = web_guard::guard(routes, &path, config.auth.is_on).map_err(|source| AppError::WebGuard { path, source })?;
     }
     let serving = serve(http, tls.web.clone(), routes, limits, http_stop.clone().cancelled_owned());
     let http = tokio::spawn(essential("HTTP server", serving));

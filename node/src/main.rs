@@ -48,7 +48,7 @@ fn main() -> ExitCode {
             Err(error) => fail(EXIT_USAGE, &error),
         },
         Command::Up(args) => up::run(&args).unwrap_or_else(|error| fail(EXIT_USAGE, &error)),
-        Command::Ctl(args) => match ctl::run(&args, recover_data) {
+        Command::Ctl(args) => match ctl::resolve_alias(*args).and_then(|args| ctl::run(&args, recover_data)) {
             Ok(text) => say(format_args!("{text}")),
             Err(error) => fail(1, &error),
         },
@@ -94,6 +94,9 @@ fn run(args: &ServeArgs, config: Config, warnings: &[String], unchanged: Option<
     }
     if let Some(error) = unchanged {
         tracing::warn!(%error, "cannot set the allocator's options");
+    }
+    if config.is_trial() {
+        prometheus::trial::give_way(&config);
     }
     task::watch_panics();
     base::ticks::align();

@@ -37,6 +37,54 @@ pub fn replace(text: &str, is_number: impl Fn(&str) -> bool) -> String {
     out
 }
 
+/// Returns `text` as a query over all values of its variables: a matcher with a variable matches every value, or excludes none.
+///
+/// Elsewhere a variable gets its `value`, or a usual one if it is built into Grafana. One without a value becomes [`MARK`].
+pub fn widen<'a>(text: &str, value: impl Fn(&str) -> Option<&'a str>) -> String {
+    let mut out = String::new();
+    let mut rest = text;
+    let mut position = Position::default();
+    // Where the operator before the current string begins, and whether the string has a variable.
+    let mut operator_start = 0;
+    let mut has_variable = false;
+    while let Some(c) = rest.chars().next() {
+        // `$1` is a group in the replacement of `label_replace`.
+        let found = variable(rest).filter(|found| !position.is_escaped && !found.0.starts_with(|c: char| c.is_ascii_digit()));
+        if let Some((name, after)) = found {
+            has_variable = position.quote.is_some() && position.is_in_matchers;
+            out.push_str(built_in(name).or_else(|| value(name)).unwrap_or(if position.is_in_range { "5m" } else { MARK }));
+            rest = after;
+            continue;
+        }
+        let was_quoted = position.quote.is_some();
+        position.advance(c, &out);
+        if !was_quoted && position.quote.is_some() {
+            operator_start = out.trim_end().trim_end_matches(['=', '!', '~']).len();
+        }
+        out.push(c);
+        if was_quoted && position.quote.is_none() && std::mem::take(&mut has_variable) {
+            out.truncate(operator_start);
+            out.push_str("=~\".*\"");
+        }
+        rest = &rest[c.len_utf8()..];
+    }
+    out
+}
+
+/// Returns the value of a variable of Grafana for a range of one hour.
+fn built_in(name: &str) -> Option<&'static str> {
+    match name {
+        "__rate_interval" => Some("5m"),
+        "__rate_interval_ms" => Some("300000"),
+        "__interval" => Some("1m"),
+        "__interval_ms" => Some("60000"),
+        "__range" => Some("1h"),
+        "__range_s" => Some("3600"),
+        "__range_ms" => Some("3600000"),
+        _ => None,
+    }
+}
+
 /// If `text` begins with a variable, returns its name and the text after it.
 fn variable(text: &str) -> Option<(&str, &str)> {
     let (text, close) = [("${", "}"), ("[[", "]]"), ("$", "")].iter().find_map(|(open, close)| Some((text.strip_prefix(open)?, *close)))?;
@@ -85,5 +133,21 @@ impl Position {
         let is_in_number = before.ends_with('.') || last_word(before).starts_with(|c: char| c.is_ascii_digit());
         let is_in_name = before.ends_with(is_name_char) || after.starts_with(is_name_char) || next.starts_with(['{', '[']);
         if is_time || is_in_number || (!is_in_name && is_number()) { "1" } else { MARK }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_widened_query_selects_all_values_of_its_variables() {
+        for (written, widened) in [
+            (r#"rate(m{a="$a",b !~ 'x${b:regex}',c="d$"}[$__rate_interval])"#, r#"rate(m{a=~".*",b =~".*",c="d$"}[5m])"#),
+            (r#"topk($n, label_replace(m[$window], "a", "$1", "b", "(.*)"))"#, r#"topk(3, label_replace(m[5m], "a", "$1", "b", "(.*)"))"#),
+            ("sum by ($label) (m)", "sum by (__variable__) (m)"),
+        ] {
+            assert_eq!(widen(written, |name| (name == "n").then_some("3")), widened);
+        }
     }
 }

@@ -12,6 +12,9 @@ use model::{ShardId, WorkspaceId};
 use storage::read::scatter::shards_in_range;
 use storage::read::stale;
 
+/// Why a node that has just started is not ready.
+pub(crate) const APPLYING: &str = "prometheus.yml is being applied";
+
 /// 200 while the process lives, whatever the cluster does.
 #[must_use]
 pub fn healthy() -> Response {
@@ -129,7 +132,9 @@ pub fn missing(node: &ApiHandle) -> Option<String> {
             }
         }
     }
-    storage::keys::restart::obstacle(node.storage(), &meta).or_else(|| node.cluster().time().now().err().map(|e| e.to_string()))
+    let obstacle = storage::keys::restart::obstacle(node.storage(), &meta);
+    let obstacle = obstacle.or_else(|| node.cluster().time().now().err().map(|e| e.to_string()));
+    obstacle.or_else(|| scraper::file::is_applying(node.scraper()).then(|| APPLYING.to_owned()))
 }
 
 /// Names a group that has less redundancy until this node catches up.

@@ -1,7 +1,8 @@
 //! The routes, users and metrics that only `flotilla prometheus` has. The tasks behind them belong to the process.
 
-pub mod basic_auth;
 pub mod gauges;
+pub mod notes;
+pub mod web_guard;
 
 use crate::ApiHandle;
 use crate::http::error::{ApiError, ErrorType, plain};
@@ -26,6 +27,8 @@ pub struct ReplacementReport {
     pub directory_warnings: Vec<String>,
     /// What the size limit does, or why it does nothing.
     pub size_note: Option<String>,
+    /// Which part of the history a trial has left out.
+    pub trial_note: Option<String>,
     /// How often the size limit has deleted days.
     pub size_retentions: u64,
 }
@@ -75,6 +78,9 @@ pub(crate) fn quit(node: &ApiHandle) -> Response {
 /// Answers `admin/tsdb/snapshot` when the snapshot is complete.
 pub(crate) async fn snapshot(node: &ApiHandle) -> Result<Response, ApiError> {
     admin_api::ensure_enabled(node)?;
+    if node.cluster().config().is_trial() {
+        return Err(ApiError::bad_data("a trial writes nothing into the directory of Prometheus; use `flotilla tool export`"));
+    }
     if node.cluster().config().storage.encryption_key_file.is_some() {
         return Err(ApiError::bad_data("a snapshot is not encrypted; with encryption at rest, use `flotilla ctl backup create`"));
     }

@@ -5,6 +5,7 @@
 //! | [`serve`] | the accept loop and graceful drain |
 //! | `request_target` | unescaped characters in query strings |
 //! | [`router`] | the router built from the [table of routes](crate::routes), and what every request passes through |
+//! | [`prefix`] | the route prefix and the external path of `flotilla prometheus` |
 //! | `cors` | what pages of other origins may do |
 //! | `host` | the host names that browsers may use without access control |
 //! | `write_alignment` | the common start of the writes of many senders |
@@ -18,6 +19,7 @@ mod dispatch;
 mod drain;
 mod host;
 mod memory;
+pub mod prefix;
 mod request_target;
 pub mod router;
 pub mod serve;

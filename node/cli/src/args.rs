@@ -28,7 +28,7 @@ pub enum Command {
     /// Run a local cluster as child processes. Ctrl-C stops all nodes.
     Up(UpArgs),
     /// Inspect and administer a cluster.
-    Ctl(CtlArgs),
+    Ctl(Box<CtlArgs>),
     /// Import and export samples, and check and test rule files.
     Tool(file_tools::ToolArgs),
     /// Print the version and exit.
@@ -80,8 +80,9 @@ const NODES_MAX: i64 = 15;
 /// Arguments of `flotilla ctl`.
 #[derive(Debug, Args)]
 pub struct CtlArgs {
-    /// URL of any node of the cluster.
+    /// URL of any node of the cluster, or its HOST:PORT for HTTP.
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:9480", env = "FLOTILLA_URL", global = true)]
+    #[arg(value_parser = |text: &str| Ok::<_, std::convert::Infallible>(file_tools::with_scheme(text)))]
     pub url: String,
     /// Access key and secret. Default: FLOTILLA_USER, unless --token is given.
     #[arg(long, value_name = "KEY:SECRET", global = true)]
@@ -101,6 +102,9 @@ pub struct CtlArgs {
     /// What to do.
     #[command(subcommand)]
     pub command: CtlCommand,
+    /// The workspace that the command names, which may be an alias.
+    #[arg(skip)]
+    pub typed_workspace: Option<String>,
 }
 
 impl CtlArgs {

@@ -1,7 +1,9 @@
 //! `flotilla ctl`: the routes under `/cluster`, and rules of workspaces, for people, as tables or as JSON.
 
+mod access;
 pub mod alertmanager;
 pub mod alerts;
+pub(crate) mod alias;
 mod answer;
 mod apply;
 pub(crate) mod backup;
@@ -33,6 +35,7 @@ mod wait;
 mod windows;
 mod workspace;
 
+pub use alias::resolve_alias;
 pub use apply::{ApplyArgs, ApplyError};
 pub use blocked::BlockedArgs;
 pub(crate) use certs::ensure as ensure_authority;
@@ -77,6 +80,14 @@ pub enum CtlError {
     /// The connection.
     #[error(transparent)]
     Http(#[from] ClientError),
+    /// The node does not answer.
+    #[error("{source}; the URL is {url}, which --url or FLOTILLA_URL sets")]
+    Unreachable {
+        /// The URL, without credentials.
+        url: String,
+        /// What happened.
+        source: ClientError,
+    },
     /// Certificates on this machine.
     #[error(transparent)]
     Certs(#[from] CertsError),
@@ -129,6 +140,16 @@ pub enum CtlError {
 /// # Errors
 /// See [`CtlError`].
 pub fn run(args: &CtlArgs, recover_data: RecoverData) -> Result<String, CtlError> {
+    execute(args, recover_data).map_err(|error| match error {
+        CtlError::Http(source @ (ClientError::NoAnswer(_) | ClientError::ConnectionRefused(_) | ClientError::Timeout(_))) => {
+            let (scheme, rest) = args.url.split_once("://").unwrap_or_default();
+            CtlError::Unreachable { url: format!("{scheme}://{}", rest.rsplit('@').next().unwrap_or_default()), source }
+        }
+        other => other,
+    })
+}
+
+fn execute(args: &CtlArgs, recover_data: RecoverData) -> Result<String, CtlError> {
     let confirmed = confirm::confirm(args, recover_data)?;
     if let CtlCommand::Recover(command) = &args.command {
         return recover::run(args, command, recover_data);

@@ -62,7 +62,9 @@ const EXAMPLES: &[&str] = &[
     "flotilla serve --bootstrap --web.listen-address 127.0.0.1:9480",
     "flotilla serve --config.file flotilla.yml --config.check",
     "flotilla prometheus --config.file=prometheus.yml --storage.tsdb.path=data",
+    "flotilla prometheus --trial --config.file=prometheus.yml --storage.tsdb.path=data",
     "flotilla tool check-rules rules.yml",
+    "flotilla tool compare localhost:9090 localhost:9480",
     "flotilla tool import /var/lib/prometheus --start 30d",
 ];
 const EXAMPLES_MAX: usize = 3;
@@ -70,7 +72,12 @@ const EXAMPLES_MAX: usize = 3;
 /// Parses the arguments of the process. Exits after printing help or an error.
 #[must_use]
 pub fn parse() -> Cli {
-    Cli::from_arg_matches(&command().get_matches()).unwrap_or_else(|error| error.exit())
+    let matches = command().get_matches();
+    let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    if let crate::args::Command::Ctl(args) = &mut cli.command {
+        args.typed_workspace = crate::ctl::alias::typed_workspace(&matches);
+    }
+    cli
 }
 
 /// Returns the whole command line with its help.

@@ -1,10 +1,12 @@
 //! `flotilla prometheus`: translates the command line of Prometheus into the settings of one node.
 
 mod files;
+mod listen;
 mod reserve;
 mod size_limit;
 #[cfg(test)]
 mod tests;
+pub mod trial;
 
 use crate::args::ServeArgs;
 use crate::help::is_listed;
@@ -35,11 +37,38 @@ const RETENTION_MS_DEFAULT: i64 = 15 * DAY_MS;
 /// The node's data directory within `--storage.tsdb.path`.
 const DATA: &str = "flotilla";
 
+const FLAGS_HELP: &str = "\
+The flags of Prometheus, and those of `flotilla serve --help`. A warning names those of Prometheus that have no effect.
+
+--config.file=FILE                     The configuration of Prometheus [default: prometheus.yml]
+--storage.tsdb.path=DIR                Its data, which is imported. The node uses the subdirectory flotilla [default: data]
+--storage.tsdb.retention.time=TIME     How long samples are kept, in whole days [default: 15d]
+--storage.tsdb.retention.size=SIZE     The size above which the oldest days are deleted
+--web.listen-address=HOST:PORT         Can be repeated [default: :9090]
+--web.config.file=FILE                 TLS, users, headers and the rate limit
+--web.external-url=URL                 Where users reach the node
+--web.route-prefix=PATH                Also serve the routes below this path [default: the path of the external URL]
+--web.enable-remote-write-receiver     Accept remote write
+--web.enable-otlp-receiver             Accept OTLP
+--web.enable-lifecycle                 Allow /-/reload
+--web.enable-admin-api                 Allow deletes and snapshots
+--rules.alert.for-outage-tolerance=TIME, --rules.alert.for-grace-period=TIME
+                                       How the alerts of Prometheus are continued [default: 1h, 10m]
+--enable-feature=A,B,C                 Experimental features
+
+Only in Flotilla:
+--trial[=PORT]                         Run beside the Prometheus on port 9480 and in ./flotilla-trial, and send nothing but scrapes
+--auth=off                             Allow all changes to anyone
+--web.enable-quit                      Allow /-/quit
+--alertmanager.label-metrics           Count notifications by Alertmanager, as the Prometheus mixin expects
+--self-metrics.external-alertmanagers  Send Flotilla's own alerts to the Alertmanagers of the configuration
+--confirm-retention-size               Apply the size limit to a data directory of version 0.3.0";
+
 /// Arguments of `flotilla prometheus`.
 #[derive(Debug, Args)]
 pub struct PrometheusArgs {
     /// The flags of Prometheus, such as --config.file and --storage.tsdb.path, and those of `flotilla serve`.
-    #[arg(value_name = "FLAG", trailing_var_arg = true, allow_hyphen_values = true)]
+    #[arg(value_name = "FLAG", trailing_var_arg = true, allow_hyphen_values = true, long_help = FLAGS_HELP)]
     pub flags: Vec<String>,
 }
 
@@ -62,13 +91,19 @@ pub enum FlagError {
         "the agent mode of Prometheus is not supported; without it, remote_write works too, and samples are kept for the retention time"
     )]
     Agent,
-    /// The file of `--web.config.file` cannot be read, or asks for a protection that would be missing.
-    #[error("--web.config.file {}: {cause}", path.display())]
+    /// With this setting, a trial would send something or share its data.
+    #[error("a trial sends nothing but scrapes, and is a single node; remove --{flag}")]
+    NotInTrial {
+        /// The flag of the setting.
+        flag: &'static str,
+    },
+    /// The file of `--web.config.file` is invalid.
+    #[error("--web.config.file {}: {source}", path.display())]
     WebConfig {
         /// The file.
         path: PathBuf,
         /// What is wrong.
-        cause: String,
+        source: base::config::WebFileError,
     },
 }
 
@@ -89,6 +124,7 @@ struct Sorted {
     values: BTreeMap<String, String>,
     switches: BTreeSet<String>,
     features: BTreeSet<String>,
+    listen_addresses: Vec<Address>,
     without_effect: BTreeSet<String>,
     /// The arguments for `serve`.
     others: Vec<String>,
@@ -109,6 +145,10 @@ impl Sorted {
                 sorted.switches.extend(is_on.then(|| name.to_owned()));
             } else if name == "enable-feature" {
                 sorted.features.extend(value()?.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned));
+            } else if name == listen::FLAG {
+                sorted.listen_addresses.push(listen::parse(value()?)?);
+            } else if name == trial::FLAG {
+                sorted.values.insert(name.to_owned(), given.unwrap_or_default().to_owned());
             } else if is_listed(TRANSLATED, name) {
                 sorted.values.insert(name.to_owned(), value()?.to_owned());
             } else if WITHOUT_EFFECT.split_whitespace().any(|start| name.starts_with(start)) {
@@ -145,14 +185,27 @@ impl Sorted {
         })
     }
 
+    fn external_path(&self) -> String {
+        let url = self.value("web.external-url").unwrap_or_default();
+        as_prefix(url.split_once("://").map_or(url, |parts| parts.1.split_once('/').unwrap_or_default().1))
+    }
+
     /// As in Prometheus, the default is the path of the external URL.
     fn route_prefix(&self) -> String {
-        let url = self.value("web.external-url").unwrap_or_default();
-        let path = url.split_once("://").map_or(url, |(_, rest)| rest.split_once('/').map_or("", |(_, path)| path));
-        Some(self.value("web.route-prefix").unwrap_or(path).trim_matches('/'))
-            .filter(|path| !path.is_empty())
-            .map_or_else(String::new, |path| format!("/{path}"))
+        self.value("web.route-prefix").map_or_else(|| self.external_path(), as_prefix)
     }
+
+    /// Returns the warning about the flags that are left, and about `unknown` features.
+    fn warning(&self, unknown: &[&str]) -> Option<String> {
+        let unknown = unknown.iter().filter(|name| !is_listed(ALWAYS_ON, name)).map(|name| format!("--enable-feature={name}"));
+        let switches = self.switches.iter().filter(|name| *name != "config.auto-reload").map(|name| format!("--{name}"));
+        let unused: Vec<String> = self.without_effect.iter().cloned().chain(switches).chain(unknown).collect();
+        (!unused.is_empty()).then(|| format!("these flags have no effect: {}", unused.join(", ")))
+    }
+}
+
+fn as_prefix(path: &str) -> String {
+    Some(path.trim_matches('/')).filter(|path| !path.is_empty()).map_or_else(String::new, |path| format!("/{path}"))
 }
 
 /// Translates a command line. `is_set` tells whether an environment variable is set, which then takes precedence over a default.
@@ -184,7 +237,16 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
     let config_file = PathBuf::from(sorted.value("config.file").unwrap_or("prometheus.yml"));
     let (tsdb_path, retention_ms) =
         (PathBuf::from(sorted.value("storage.tsdb.path").unwrap_or("data")), sorted.retention_ms(&config_file)?);
-    let data = flags.get(&s::NODE_DATA).map_or_else(|| tsdb_path.join(DATA), PathBuf::from);
+    let trial_port = sorted.values.get(trial::FLAG);
+    let default_data = if trial_port.is_some() { PathBuf::from(trial::DATA) } else { tsdb_path.join(DATA) };
+    let data = flags.get(&s::NODE_DATA).map_or(default_data, PathBuf::from);
+    let default_address = [Address::new("::", 9090)];
+    let taken = if sorted.listen_addresses.is_empty() { &default_address[..] } else { &sorted.listen_addresses };
+    let trial = trial_port.map(|port| trial::plan(port, taken, &data, |setting| is_given(flags, setting))).transpose()?;
+    let listen_addresses = trial.as_ref().map_or(&sorted.listen_addresses, |trial| &trial.listen_addresses).clone();
+    if let Some(address) = listen::main_address(&listen_addresses) {
+        flags.set(&s::WEB_LISTEN_ADDRESS, address.to_string());
+    }
     let mut warnings = Vec::new();
     let size_bytes = size_limit::read(sorted.value(size_limit::FLAG), &config_file, &data, &mut warnings)?;
     let reserve_bytes = volume_bytes(&data).and_then(|volume| reduced_reserve_bytes(volume, size_bytes));
@@ -197,7 +259,7 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
     }
     let (features, unknown): (Vec<&str>, Vec<&str>) =
         sorted.features.iter().map(String::as_str).partition(|name| QueryFeatures::parse(name).is_ok());
-    let external_url = sorted.value("web.external-url").filter(|url| url.contains("://"));
+    let external_url = sorted.value("web.external-url").filter(|url| url.contains("://") && trial.is_none());
     let settings: [(&Setting, Option<String>); 13] = [
         (&s::COMPAT_PROMETHEUS, Some("true".to_owned())),
         (&s::SCRAPE_CONFIG_FILE, Some(config_file.display().to_string())),
@@ -215,37 +277,38 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
         (&s::STORAGE_MIN_FREE, reserve_bytes.map(|bytes| bytes.to_string())),
         (&s::QUERY_ENABLE_FEATURE, Some(features.join(","))),
     ];
-    let mut ignored = Vec::new();
-    let of_web =
-        sorted.value("web.config.file").map(|path| files::web_settings(Path::new(path), &mut ignored)).transpose()?.unwrap_or_default();
-    for (setting, text) in settings.into_iter().filter_map(|(setting, text)| Some((setting, text?))).chain(of_web) {
+    let web_file = sorted.value("web.config.file").map(PathBuf::from);
+    let of_web = web_file.as_deref().map(|path| files::web_settings(path, &mut warnings)).transpose()?.unwrap_or_default();
+    let of_trial = trial.iter().flat_map(|trial| trial.defaults.clone());
+    for (setting, text) in of_trial.chain(settings.into_iter().filter_map(|pair| Some((pair.0, pair.1?)))).chain(of_web) {
         if !is_given(flags, setting) {
             flags.set(setting, text);
         }
     }
 
-    let unknown = unknown.into_iter().filter(|name| !is_listed(ALWAYS_ON, name)).map(|name| format!("--enable-feature={name}"));
-    let switches = sorted.switches.iter().filter(|name| *name != "config.auto-reload").map(|name| format!("--{name}"));
-    let unused: Vec<String> = sorted.without_effect.iter().cloned().chain(switches).chain(unknown).collect();
-    warnings.extend((!unused.is_empty()).then(|| format!("these flags have no effect: {}", unused.join(", "))));
-    warnings.extend((!ignored.is_empty()).then(|| format!("these keys of --web.config.file have no effect: {}", ignored.join(", "))));
+    warnings.extend(sorted.warning(&unknown));
     let window_ms = files::out_of_order_window_ms(&config_file)?;
     if window_ms > Some(DAY_MS) {
         warnings.push("out_of_order_time_window is limited to 1d".to_owned());
     }
+    let trial = trial.map(|trial| trial.bounds);
+    let size_bytes = size_bytes.into_iter().chain(trial.map(|trial| trial.disk_bytes)).min();
     let replacement = Replacement {
         tsdb_path,
         retention_ms,
         out_of_order_window_ms: window_ms.map(|ms| ms.min(DAY_MS)),
         route_prefix: sorted.route_prefix(),
+        external_path: if trial.is_some() { String::new() } else { sorted.external_path() },
+        listen_addresses,
         changes: (!has_auth).then_some(changes),
         host_name: Machine::read().host_name,
         alert_restore: sorted.alert_restore()?,
         size_limit: size_bytes.map(|bytes| SizeLimit { bytes, is_confirmed: is_size_confirmed }),
-        users_file: sorted.value("web.config.file").map(PathBuf::from),
+        web_file,
         may_quit,
         labels_alertmanagers,
         default_rpc_address: Address::parse(s::RPC_LISTEN_ADDRESS.default).ok().filter(|_| !has_rpc_address),
+        trial,
     };
     Ok(Translation { serve, replacement, warnings })
 }

@@ -5,12 +5,15 @@ mod imported;
 pub(super) mod size_limit;
 mod snapshot;
 mod tool;
+pub(super) mod trial;
 
 use api::ApiHandle;
+use api::replacement::notes;
 use api::server::router::Shared;
-use base::config::Replacement;
+use base::config::{Address, Replacement};
 use imported::{DirectoryPart, Imported};
 use std::fs::{File, TryLockError};
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,11 +28,35 @@ pub(super) async fn run(node: Arc<ApiHandle>, shared: Shared, replacement: Repla
     // A snapshot would lack history before the import has ended, and a day that the size limit has dropped cannot be imported.
     history::run(&node, &shared, &replacement).await;
     tokio::join!(
-        Box::pin(snapshot::serve(&node, &shared, &replacement.tsdb_path)),
         Box::pin(size_limit::run(&node, &replacement)),
         Box::pin(history::report_retention_after_upgrade(&node, &replacement)),
-        watch_directory(&node, &replacement)
+        async {
+            // A trial neither writes nor locks anything in the directory.
+            if replacement.trial.is_none() {
+                tokio::join!(Box::pin(snapshot::serve(&node, &shared, &replacement.tsdb_path)), watch_directory(&node, &replacement));
+            }
+        },
+        warn_of_own_alerts(&node)
     );
+}
+
+/// Returns the address on which Prometheus would listen: a wildcard stands for both families, and a name for its first IPv4 address.
+pub(super) async fn resolve_as_go(address: Address) -> Address {
+    let found: Vec<SocketAddr> = tokio::net::lookup_host((address.host(), 0)).await.into_iter().flatten().collect();
+    match found.iter().map(|found| found.ip().to_canonical()).find(IpAddr::is_ipv4) {
+        Some(ip) if ip.is_unspecified() => Address::new("::", address.port()),
+        Some(ip) => Address::new(ip.to_string(), address.port()),
+        None => address,
+    }
+}
+
+async fn warn_of_own_alerts(node: &ApiHandle) {
+    loop {
+        if let Some(warning) = notes::own_alerts(node, &node.cluster().meta().get()) {
+            return tracing::warn!("{warning}");
+        }
+        tokio::time::sleep(DIRECTORY_CHECK).await;
+    }
 }
 
 async fn watch_directory(node: &ApiHandle, replacement: &Replacement) {

@@ -100,3 +100,16 @@ async fn a_person_sees_the_loss_and_decides_and_a_script_is_not_asked() {
     ctl(url, &revert).unwrap();
     assert_eq!(ctl(url, &["rules", "list"]).unwrap()["groups"][0]["name"], "g");
 }
+
+#[test]
+#[ignore = "needs FLOTILLA_CLIENTS"]
+fn a_person_sees_the_findings_of_the_status_before_its_fields() {
+    let dir = tempfile::tempdir().unwrap();
+    // Three nodes in one zone cause a note.
+    let up = Up::ready(3, &dir, &["--node.zone=only"]);
+    let url = &up.urls()[0];
+    eventually("the note", || crate::support::ctl_text(url, &["status"]).ok().filter(|text| text.contains("NOTE: ")));
+    let is_note_first = |text: &str| text.starts_with("The cluster is ") && text.find("NOTE: ").unwrap() < text.find("verdict").unwrap();
+    assert!(is_note_first(typed(url, &["status"], "").1.trim_start()));
+    assert!(!is_note_first(&crate::support::ctl_text(url, &["status"]).unwrap()));
+}

@@ -70,3 +70,24 @@ async fn an_empty_object_or_a_missing_count_fails_the_command() {
     let without_count = r#"{"status": "success", "data": {"activeTargets": [], "droppedTargets": [], "pools": [{"name": "p", "up": 1}]}}"#;
     assert!(ctl_text(&other_server(without_count).await, &["targets"]).unwrap_err().contains("missing field `down`"));
 }
+
+#[test]
+fn ctl_takes_an_address_and_an_alias_and_names_the_url_that_does_not_answer() {
+    use crate::support::{Single, ctl, free_ports};
+    let node = Single::start(&[]);
+    let address = format!("localhost:{}", node.port);
+    let create =
+        |flags: &[&str]| ctl(&address, &[&["workspace", "create"], flags].concat()).unwrap()["workspaceId"].as_str().unwrap().to_owned();
+    let id = create(&["--alias=shop"]);
+    ctl(&address, &["limits", "shop", "--set", "max_series=7"]).unwrap();
+    assert_eq!(ctl(&address, &["limits", &id]).unwrap()["max_series"], 7);
+    assert_eq!(ctl(&address, &["workspace", "shop"]).unwrap()["id"], *id);
+    ctl(&address, &["silence", "list", "-w", "shop"]).unwrap();
+    let twin = create(&["--alias=shop"]);
+    let error = ctl(&address, &["limits", "shop"]).unwrap_err();
+    assert!(error.contains(&id) && error.contains(&twin), "{error}");
+
+    let closed = format!("127.0.0.1:{}", free_ports(1));
+    let error = ctl(&format!("http://ann:secret@{closed}"), &["status"]).unwrap_err();
+    assert!(error.contains(&format!("http://{closed}")) && !error.contains("secret"), "{error}");
+}

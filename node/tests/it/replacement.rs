@@ -1,12 +1,19 @@
 //! `flotilla prometheus`, and what `--prometheus-compat` changes.
 
+mod alertmanagers;
+mod compare;
 mod metrics;
+mod readiness;
 mod storage;
 mod swap;
+mod trial;
+mod way_back;
 mod web;
 
 use crate::support::scrape::{flag, json_of, write};
-use crate::support::{Caller, DAY_MS, Node, Single, ctl, eventually, files, flotilla, free_ports, get, now_ms, request, run, series};
+use crate::support::{
+    Caller, DAY_MS, Node, Server, Single, ctl, eventually, files, flotilla, free_ports, get, now_ms, peers, request, run, series,
+};
 use serde_json::{Value, json};
 use std::fs;
 
@@ -18,6 +25,14 @@ fn value(port: u16, query: &str) -> Value {
 
 fn status(node: &Node) -> String {
     eventually("the status is known", || ctl(&node.url, &["status"]).ok()).to_string()
+}
+
+/// Starts the real Prometheus in `dir`, with its data in `data`.
+fn real_prometheus(dir: &tempfile::TempDir, port: u16, flags: &[&str]) -> Node {
+    let mut command = std::process::Command::new(peers::program("prometheus"));
+    command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=data", "--log.level=error"]);
+    command.arg(format!("--web.listen-address=127.0.0.1:{port}")).args(flags);
+    Node::serving(Server::spawn(command.current_dir(dir).env_clear()), port)
 }
 
 /// Returns the samples that an export by remote read finds for a selector.

@@ -1,4 +1,4 @@
-import { AppShell, Burger, Button, Group, NativeSelect, NavLink, Stack, Text, Title, useMantineColorScheme } from "@mantine/core";
+import { Alert, AppShell, Burger, Button, Group, NativeSelect, NavLink, Stack, Text, Title, useMantineColorScheme } from "@mantine/core";
 import { useDisclosure, useDocumentTitle, useMediaQuery } from "@mantine/hooks";
 import { useMutation } from "@tanstack/react-query";
 import { Suspense } from "react";
@@ -19,7 +19,7 @@ import { useSession } from "./session";
 const EXPIRY_FORMAT = { weekday: "short", hour: "numeric", minute: "2-digit", timeZoneName: "short" } as const;
 
 export function Shell() {
-  const { may, mayForAllSeries, workspace, workspaces } = useSession();
+  const { isTrial, may, mayForAllSeries, workspace, workspaces } = useSession();
   const [isOpen, menu] = useDisclosure();
   const isWide = useMediaQuery("(min-width: 48em)", true);
   const id = usePage();
@@ -83,6 +83,7 @@ export function Shell() {
         <Stack>
           {!hasOwnHeading && <Title>{page?.title ?? "Not found"}</Title>}
           <ErrorBoundary key={`${id} ${workspace}`}>
+            {isTrial && <Alert role="note">This node is a trial. It scrapes every target a second time, and sends nothing else.</Alert>}
             <Banner health={health} />
             <StaleReadsBanner health={health} />
             <OutageContext value={outageOf(health)}>

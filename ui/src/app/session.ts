@@ -9,7 +9,16 @@ export interface Caller {
   restrictedActions?: string[];
   knownActions: string[];
   workspaces: { id: string; alias: string | null }[];
+  /** Whether `flotilla prometheus` refuses the changes that no flag allows. Older nodes return none of the following. */
+  refusesChanges?: boolean;
+  isTrial?: boolean;
+  /** Which Alertmanagers notify for the workspace. */
+  alertDelivery?: "built-in" | "external" | "both" | null;
+  externalAlertmanagers?: string[];
 }
+
+/** A silence has no effect on external Alertmanagers. */
+const isOfUse = (caller: Caller, action: string) => action !== "aps:PutAlertManagerSilences" || caller.alertDelivery !== "external";
 
 export function sessionOf(caller: Caller, workspace: string) {
   return {
@@ -18,7 +27,7 @@ export function sessionOf(caller: Caller, workspace: string) {
     workspaces: sorted(caller.workspaces, ({ id, alias }) => alias || id),
     /** The route prefix of the workspace. */
     base: path`workspaces/${workspace}`,
-    may: (action: string) => caller.actions.includes(action),
+    may: (action: string) => caller.actions.includes(action) && isOfUse(caller, action),
     mayForAllSeries: (action: string) => caller.actions.includes(action) && !caller.restrictedActions?.includes(action),
   };
 }

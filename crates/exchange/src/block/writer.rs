@@ -57,6 +57,13 @@ impl BlockWriter {
         })
     }
 
+    /// Marks the block as out of order. Prometheus otherwise drops all samples of its write-ahead log up to the end of the block.
+    #[must_use]
+    pub fn out_of_order(mut self) -> Self {
+        self.meta.compaction.hints = Some(vec!["from-out-of-order".to_owned()]);
+        self
+    }
+
     /// Adds a series. Series must come in the order of their labels, and their chunks in order of time, without overlap.
     ///
     /// # Errors

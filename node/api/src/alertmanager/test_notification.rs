@@ -17,6 +17,9 @@ use serde_json::json;
 /// `POST receivers/test`. The status is 200 if every integration has delivered the notification, and 207 otherwise.
 pub(super) async fn post(node: &ApiHandle, workspace: &str, params: &Params) -> Result<Response, Error> {
     let (receiver, labels) = (params.get("receiver"), history::labels(params)?);
+    if node.cluster().config().is_trial() {
+        return Err(Error::bad_request("a trial sends no notifications"));
+    }
     if receiver.is_empty() {
         return Err(Error::bad_request("the parameter receiver is required"));
     }

@@ -5,8 +5,8 @@ use super::write_alignment::WriteAlignment;
 use super::{cors, host};
 use crate::access::{self, Refusal, Trail};
 use crate::http::asker::{OverTls, Pause};
+use crate::http::encoding;
 use crate::http::error::plain;
-use crate::http::{alias, encoding};
 use crate::routes::{self, Endpoint, PrometheusEndpoint, ReadEndpoint, Route};
 use crate::{ApiHandle, health, metrics, otlp};
 use axum::Router;
@@ -14,7 +14,7 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::header::{CONNECTION, ORIGIN};
 use axum::http::{HeaderValue, Method, Request, StatusCode, Version};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, on, options};
 use base::config::{Changes, CorsOrigin, TlsMode};
 use base::span::{self, TraceParent};
@@ -23,7 +23,9 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
 use tokio::time::Instant;
-use tower::ServiceExt;
+
+/// How long a request waits for the `prometheus.yml` that the node has started with.
+const APPLY_WAIT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// What handlers share: the node, once it has its place in a cluster, and until then what it waits for.
 #[derive(Clone, Debug)]
@@ -88,25 +90,8 @@ pub fn build(shared: Shared) -> Router {
     router.fallback(fallback).with_state(shared)
 }
 
-/// Also serves the routes below `prefix`, which is empty or has a slash only at its start.
-pub fn with_prefix(router: Router, prefix: &str) -> Router {
-    if prefix.is_empty() {
-        return router;
-    }
-    let prefix = Arc::<str>::from(prefix);
-    Router::new().fallback(move |request: Request<Body>| async move {
-        let (head, body) = request.into_parts();
-        if alias::sent_path(&head) == &*prefix {
-            return Redirect::temporary(&format!("{prefix}/")).into_response();
-        }
-        let mut request = Request::from_parts(head, body);
-        alias::strip_prefix(&mut request, &prefix);
-        router.oneshot(request).await.into_response()
-    })
-}
-
 /// Returns the flag that a node with the command line of Prometheus lacks for a request.
-fn missing_flag(changes: Changes, route: &Route, method: &Method) -> Option<&'static str> {
+pub(crate) fn missing_flag(changes: Changes, route: &Route, method: &Method) -> Option<&'static str> {
     match route.endpoint {
         Endpoint::RemoteWrite => (!changes.remote_write).then_some("--web.enable-remote-write-receiver"),
         Endpoint::Otlp(_) => (!changes.otlp).then_some("--web.enable-otlp-receiver"),
@@ -208,6 +193,15 @@ async fn admit(node: &Arc<ApiHandle>, route: &'static Route, path: &HashMap<Stri
     }
     if node.cluster().config().web.tls.mode == TlsMode::Optional && request.extensions().get::<OverTls>().is_none() {
         base::metrics::count_plaintext_request(route.path);
+    }
+    // The file sets the external labels, the names of OTLP metrics, the rules, and the default step of subqueries.
+    let needs_file = matches!(route.endpoint, Endpoint::Otlp(_) | Endpoint::Read(_));
+    let may_wait = needs_file || matches!(route.endpoint, Endpoint::Prometheus(_) | Endpoint::Ruler(_));
+    if may_wait && scraper::file::is_applying(node.scraper()) {
+        let waited = tokio::time::timeout(APPLY_WAIT, scraper::file::applied(node.scraper())).await;
+        if waited.is_err() && needs_file {
+            return health::not_ready(node, health::APPLYING);
+        }
     }
     let mut trail = Trail::of(route, &request);
     let response = match span::timed("authorize", node.gate().admit(node, route, path, request, &mut trail)).await {

@@ -25,7 +25,12 @@ use std::io::Read;
 pub type Assets = &'static [(&'static str, &'static [u8])];
 
 /// The pages of Prometheus, each with the page that takes its place.
-const PROMETHEUS_PAGES: [(&str, &str); 8] = [
+const PROMETHEUS_PAGES: [(&str, &str); 13] = [
+    ("classic/graph", "query"),
+    ("new/graph", "query"),
+    ("alertmanager-discovery", "alerts"),
+    ("config", "targets"),
+    ("flags", "cluster"),
     ("graph", "query"),
     ("query", "query"),
     ("alerts", "alerts"),
@@ -57,9 +62,9 @@ fn prometheus_pages() -> Router {
     let mut router = Router::new();
     let below = |root| ["", "/prometheus", "/mimir/prometheus"].map(|prefix| format!("{root}{prefix}"));
     for base in ["", "/workspaces/{workspace}"].into_iter().flat_map(below) {
-        for (name, page) in PROMETHEUS_PAGES {
-            let path = format!("{base}/{name}");
-            let page = format!("{}ui/{page}", "../".repeat(base.matches('/').count()));
+        let with_slash = PROMETHEUS_PAGES.into_iter().map(|known| (format!("{base}/{}/", known.0), known.1));
+        for (path, page) in PROMETHEUS_PAGES.into_iter().map(|known| (format!("{base}/{}", known.0), known.1)).chain(with_slash) {
+            let page = format!("{}ui/{page}", "../".repeat(path.matches('/').count() - 1));
             let redirect = move |workspace: Option<Path<String>>, RawQuery(query): RawQuery| async move {
                 let (page, tab) = page.split_once('?').unwrap_or((&page, ""));
                 let query = tab.to_owned() + &query.unwrap_or_default();
@@ -79,11 +84,17 @@ fn redirect_in(page: &str, workspace: &str, query: &str) -> Redirect {
     Redirect::temporary(&format!("{page}?workspace={workspace}&{query}"))
 }
 
-/// Redirects a request for `/` if it comes from a browser. STS requests have parameters or a body.
+/// Redirects a request for `/` if it comes from a browser.
 pub(crate) fn redirect_browser(request: &Request<Body>) -> Option<Response> {
+    is_browser_at_root(request).then(|| Redirect::temporary("ui/").into_response())
+}
+
+/// Whether a request for `/` asks for a page. One for STS has an action or a body.
+pub(crate) fn is_browser_at_root(request: &Request<Body>) -> bool {
     let header = |name| request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or("");
-    let is_sts = request.method() != Method::GET || request.uri().query().is_some() || header(AUTHORIZATION).starts_with("AWS4");
-    (!is_sts && header(ACCEPT).contains("text/html")).then(|| Redirect::temporary("ui/").into_response())
+    let has_action = request.uri().query().is_some_and(|query| query.contains("Action="));
+    let is_sts = request.method() != Method::GET || has_action || header(AUTHORIZATION).starts_with("AWS4");
+    !is_sts && header(ACCEPT).contains("text/html")
 }
 
 fn find(assets: Assets, name: &str) -> Option<&'static [u8]> {
@@ -159,6 +170,8 @@ mod tests {
             ("/prometheus/rules", "../ui/alerts?tab=rules&"),
             ("/workspaces/a/query?g0.expr=up", "../../ui/query?workspace=a&g0.expr=up"),
             ("/targets", "ui/targets?"),
+            ("/targets/", "../ui/targets?"),
+            ("/classic/graph?g0.expr=up", "../ui/query?g0.expr=up"),
         ] {
             let response = tower::ServiceExt::oneshot(prometheus_pages(), Request::get(uri).body(Body::empty()).unwrap()).await.unwrap();
             assert_eq!(response.headers()[LOCATION], location);

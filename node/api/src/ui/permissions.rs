@@ -8,13 +8,16 @@ use crate::access::subject::Subject;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
 use crate::routes::{self, Endpoint};
+use crate::server::router::missing_flag;
 use auth::action::ResourceType;
 use auth::audit::Judgement;
 use auth::directory::Directory;
 use auth::principal::{Credential, Identity};
 use auth::{Action, Principal, Resource};
+use axum::http::Method;
 use axum::http::request::Parts;
 use axum::response::Response;
+use base::config::Changes;
 use meta::MetaState;
 use model::WorkspaceId;
 use model::labels::quote;
@@ -24,6 +27,9 @@ use std::sync::Arc;
 
 /// The caller's list of workspaces has those on which it may do one of these.
 const LISTING_ACTIONS: [Action; 3] = [Action::DescribeWorkspace, Action::QueryMetrics, Action::ListAlertManagerAlerts];
+
+/// A caller who may do one of these learns which Alertmanagers notify.
+const ALERTING_ACTIONS: [Action; 3] = [Action::ListRules, Action::ListAlertManagerAlerts, Action::PutAlertManagerSilences];
 
 /// Decides on an action as on a request to its first route.
 fn decide(decider: &Decider<'_>, action: Action, workspace: &str, namespace: &str) -> Verdict {
@@ -52,14 +58,20 @@ fn workspace_of(params: &Params) -> &str {
 pub(super) async fn caller(node: &Arc<ApiHandle>, principal: Option<Principal>, head: Parts) -> Result<Response, ApiError> {
     let workspace = workspace_of(&Params::new(head.uri.query().unwrap_or(""), None)?).to_owned();
     let handle = Arc::clone(node);
+    let (delivery, mut alertmanagers) = delivery(node, &workspace).await;
     let describe = move || {
         let (meta, gate) = (handle.cluster().meta().get(), handle.gate());
+        let config = handle.cluster().config();
+        let changes = config.replacement.as_ref().and_then(|replacement| replacement.changes);
         let (actions, workspaces) = match &principal {
             Some(principal) => gate.with_decider(&handle, principal, environment(&handle, &head), |decider| {
                 permitted(&meta, &workspace, |action, workspace| decide(decider, action, workspace, "").is_allowed())
             }),
-            None => permitted(&meta, &workspace, |_, _| true),
+            None => permitted(&meta, &workspace, |action, _| changes.is_none_or(|changes| is_allowed_by_flags(changes, action))),
         };
+        if !actions.contains(&Action::ListRules) {
+            alertmanagers.clear();
+        }
         let restricted = principal.as_ref().map_or_else(Vec::new, |principal| {
             gate.with_decider(&handle, principal, environment(&handle, &head), |decider| {
                 actions.iter().copied().filter(|action| decide(decider, *action, &workspace, "").is_restricted()).collect()
@@ -72,9 +84,35 @@ pub(super) async fn caller(node: &Arc<ApiHandle>, principal: Option<Principal>, 
             "restrictedActions": restricted,
             "knownActions": Action::ALL,
             "workspaces": workspaces,
+            "refusesChanges": changes.is_some(),
+            "isTrial": config.is_trial(),
+            "alertDelivery": actions.iter().any(|action| ALERTING_ACTIONS.contains(action)).then_some(delivery),
+            "externalAlertmanagers": alertmanagers,
         }))
     };
     node.cluster().compute(describe).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))
+}
+
+/// Returns which Alertmanagers notify for a workspace, and the URLs of the external ones.
+async fn delivery(node: &ApiHandle, id: &str) -> (&'static str, Vec<String>) {
+    let Some(workspace) = node.cluster().meta().workspace(id) else { return ("built-in", Vec::new()) };
+    let settings = rule_definitions::settings::of(node.rule_definitions(), &workspace).await.unwrap_or_default();
+    let external = node.rule_definitions().external_alertmanagers(id, &settings);
+    let mut urls: Vec<String> = external.iter().map(|one| one.url.trim_end_matches("/api/v2/alerts").to_owned()).collect();
+    urls.dedup();
+    let has_own = workspace.record.service.alert_manager.is_some() || !node.rule_definitions().alertmanager_additions(id).is_empty();
+    let delivery = match (urls.is_empty(), has_own) {
+        (true, _) => "built-in",
+        (false, true) => "both",
+        (false, false) => "external",
+    };
+    (delivery, urls)
+}
+
+/// Whether a node with the command line of Prometheus accepts some request for `action`.
+fn is_allowed_by_flags(changes: Changes, action: Action) -> bool {
+    let mut routes = routes::all().filter(|route| route.action == Some(action));
+    action.is_read() || routes.any(|route| missing_flag(changes, route, &Method::POST).is_none())
 }
 
 /// Returns the actions that the caller may do in `workspace`, and the workspaces that it may see.

@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
-use exchange::block::{BlockWriter, ulid};
+use exchange::block::{BlockWriter, Meta, ulid};
 use exchange::chunk::Encoding;
 use indicatif::HumanCount;
 use model::clock::SystemClock;
-use model::{Clock, Matcher};
+use model::{Clock, Matcher, Timestamp};
 use tokio::runtime::Runtime;
 
+use crate::DataDirectory;
 use crate::transfer::{
     self, ConnectionArgs, Merge, Progress, SelectionArgs, Series, Server, TimeRange, TransferError, day_name, day_of, io_error,
 };
@@ -23,9 +24,9 @@ const SELECTORS_MAX: usize = 8;
 
 /// Arguments of `flotilla tool export`.
 #[derive(Debug, Args)]
-#[command(mut_arg("start", |start| start.required(true)))]
 pub(crate) struct ExportArgs {
-    /// Directory for blocks, or file for text (- for standard output). A name that ends in .gz is compressed.
+    /// Directory for blocks, or file for text (- for standard output). A name that ends in .gz is compressed. --start is required,
+    /// unless this is the data directory of a Prometheus, which then gets all samples after its newest block.
     #[arg(long, short, value_name = "PATH")]
     output: PathBuf,
     /// Format of the output.
@@ -35,6 +36,12 @@ pub(crate) struct ExportArgs {
     selection: SelectionArgs,
     #[command(flatten)]
     connection: ConnectionArgs,
+}
+
+impl ExportArgs {
+    fn is_into_prometheus(&self) -> bool {
+        self.format == Format::Blocks && self.output.join("wal").is_dir()
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -57,6 +64,11 @@ struct Counts {
 
 /// Runs the export and prints its summary to standard error.
 pub(crate) fn run(args: &ExportArgs) -> ExitCode {
+    if !args.selection.has_start() && !args.is_into_prometheus() {
+        // The status of clap for a missing argument.
+        Progress::new().note(format_args!("flotilla: {}", TransferError::NoStart));
+        return ExitCode::from(2);
+    }
     transfer::run(|runtime, progress| {
         let (counts, has_gaps) = export(args, runtime, progress)?;
         progress.finish();
@@ -77,9 +89,11 @@ pub(crate) fn run(args: &ExportArgs) -> ExitCode {
 fn export(args: &ExportArgs, runtime: &Runtime, progress: &Progress) -> Result<(Counts, bool), TransferError> {
     let now_ms = SystemClock::default().now_ms();
     let mut selection = args.selection.resolve(now_ms)?;
-    let (start_ms, end_ms) = (selection.start_ms.ok_or(TransferError::NoStart)?, *selection.end_ms.get_or_insert(now_ms));
+    let end_ms = *selection.end_ms.get_or_insert(now_ms);
     // An import of the blocks must find the same series.
     let server = args.connection.server(progress)?.omitting_external_labels(args.format == Format::Blocks);
+    let start_ms = selection.start_ms.map_or_else(|| end_of_blocks(&args.output, &server, runtime), Ok)?;
+    selection.start_ms = Some(start_ms);
     let reader = Reader { server, runtime, progress, selectors: selection.selectors() };
     if reader.selectors.len() > SELECTORS_MAX {
         return Err(TransferError::TooManySelectors { limit: SELECTORS_MAX });
@@ -100,6 +114,18 @@ fn export(args: &ExportArgs, runtime: &Runtime, progress: &Progress) -> Result<(
     Ok((output.finish()?, reader.server.has_gaps()))
 }
 
+/// Returns the time from which the Prometheus of `directory` has samples only in its write-ahead log. If a compaction makes it drop the
+/// log after all, the export then has those too.
+fn end_of_blocks(directory: &Path, server: &Server, runtime: &Runtime) -> Result<Timestamp, TransferError> {
+    let names = DataDirectory::list(directory).map_err(io_error(directory))?.blocks;
+    let blocks = names.iter().filter_map(|name| Meta::read(&directory.join(name)).ok());
+    if let Some(end_ms) = blocks.filter(|meta| meta.compaction.ends_head()).map(|meta| meta.max_time).max() {
+        return Ok(end_ms);
+    }
+    let status: serde_json::Value = runtime.block_on(server.get("import/status", &[]))?;
+    status["data"]["oldestMs"].as_i64().ok_or(TransferError::NoStart)
+}
+
 fn export_blocks(reader: &Reader<'_>, days: &[TimeRange], directory: &Path) -> Result<Counts, TransferError> {
     if directory == Path::new("-") {
         return Err(TransferError::BlocksToStdout);
@@ -107,7 +133,8 @@ fn export_blocks(reader: &Reader<'_>, days: &[TimeRange], directory: &Path) -> R
     std::fs::create_dir_all(directory).map_err(io_error(directory))?;
     let written = reader.each_range(days, |range| {
         let write = || {
-            let mut writer = BlockWriter::create(directory, &ulid(SystemClock::default().now_ms(), uuid::Uuid::new_v4().as_u128()))?;
+            let name = ulid(SystemClock::default().now_ms(), uuid::Uuid::new_v4().as_u128());
+            let mut writer = BlockWriter::create(directory, &name)?.out_of_order();
             let samples = reader.read(range, |series| Ok(writer.add(&series.labels, &series.chunks)?))?;
             writer.finish()?;
             Ok(samples)

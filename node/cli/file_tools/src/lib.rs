@@ -2,6 +2,7 @@
 
 mod check_config;
 mod check_rules;
+mod compare;
 mod export;
 mod import;
 mod test_rules;
@@ -9,7 +10,7 @@ mod transfer;
 
 pub use exchange::block::Meta as BlockMeta;
 pub use import::DataDirectory;
-pub use transfer::{TrustArgs, credentials};
+pub use transfer::{TrustArgs, credentials, with_scheme};
 
 use clap::{Args, Subcommand};
 use std::io::{stderr, stdout};
@@ -34,6 +35,8 @@ enum Command {
     Import(Box<import::ImportArgs>),
     /// Export samples as TSDB blocks, OpenMetrics or JSON lines.
     Export(Box<export::ExportArgs>),
+    /// Compare the targets, alerts, series and query results of two servers, such as a Prometheus and a trial beside it.
+    Compare(Box<compare::CompareArgs>),
 }
 
 /// Runs a command, which prints its results and errors.
@@ -45,5 +48,6 @@ pub fn run(args: &ToolArgs) -> ExitCode {
         Command::TestRules(args) => test_rules::run(args, &mut stdout(), &mut stderr()).map_or(ExitCode::FAILURE, ExitCode::from),
         Command::Import(args) => import::run(args),
         Command::Export(args) => export::run(args),
+        Command::Compare(args) => compare::run(args),
     }
 }

@@ -1,6 +1,6 @@
-//! What `import` and `export` share.
+//! What `import`, `export` and `compare` share.
 //!
-//! Both read and write files on the main thread, and wait there for requests that run on a runtime with one worker.
+//! They read and write files on the main thread, and wait there for requests that run on a runtime with one worker.
 
 mod client;
 mod connection;
@@ -8,12 +8,12 @@ mod progress;
 mod selection;
 mod series;
 
-pub use connection::{TrustArgs, credentials};
+pub use connection::{TrustArgs, credentials, with_scheme};
 
 pub(crate) use client::{RequestError, Server};
-pub(crate) use connection::{ConnectionArgs, parse_url};
+pub(crate) use connection::{ConnectionArgs, parse_server, parse_url};
 pub(crate) use progress::Progress;
-pub(crate) use selection::{DAY_MS, Selection, SelectionArgs, TimeRange, day_name, day_of};
+pub(crate) use selection::{DAY_MS, Selection, SelectionArgs, TimeArgument, TimeRange, day_name, day_of, parse_time_argument};
 pub(crate) use series::{FrameSeries, Merge, Series};
 
 use std::io;
@@ -99,12 +99,18 @@ pub(crate) enum TransferError {
     WhichShards { url: String, advice: &'static str, shards: Vec<String> },
     #[error("the time range is empty: it starts at {start} and ends at {end}")]
     EmptyRange { start: String, end: String },
-    #[error("--start is required")]
+    #[error("--start is required, unless --output is the data directory of a Prometheus")]
     NoStart,
     #[error("an export takes at most {limit} selectors; combine them with a regular expression")]
     TooManySelectors { limit: usize },
     #[error("blocks cannot be written to standard output; name a directory")]
     BlocksToStdout,
+    #[error("{}: {cause}", path.display())]
+    QueryFile { path: PathBuf, cause: String },
+    #[error("the servers differ")]
+    Different,
+    #[error("nothing was compared, because neither server has targets, rules or samples at that time; check the URLs and --time")]
+    NothingCompared,
 }
 
 /// What is wrong with a line of a file.
@@ -139,7 +145,11 @@ pub(crate) fn io_error(path: &Path) -> impl FnOnce(io::Error) -> TransferError {
 
 /// Runs a transfer, which returns whether it transferred everything, and reports its error.
 pub(crate) fn run(transfer: impl FnOnce(&Runtime, &Progress) -> Result<bool, TransferError>) -> ExitCode {
-    let progress = Progress::new();
+    run_with(Progress::new(), transfer)
+}
+
+/// The same with a progress that counts something else than samples.
+pub(crate) fn run_with(progress: Progress, transfer: impl FnOnce(&Runtime, &Progress) -> Result<bool, TransferError>) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().map_err(TransferError::Runtime);
     match runtime.and_then(|runtime| transfer(&runtime, &progress)) {
         Ok(true) => ExitCode::SUCCESS,

@@ -2,6 +2,7 @@
 
 pub(super) mod show;
 
+use super::access::CallerView;
 use super::answer::{decode, field};
 use super::{Caller, CtlError};
 use crate::args::CtlArgs;
@@ -83,7 +84,7 @@ pub(super) async fn run(args: &CtlArgs, command: &AlertsArgs) -> Result<String, 
         }
         Some(AlertsCommand::Explain { labels }) => {
             let data = get(&caller, workspace, "explain", &parameters("labels", labels)?).await?;
-            (show::explanation(&decode(&data)?), data)
+            (show::explanation(&decode(&data)?, &CallerView::read(&caller, workspace).await), data)
         }
     };
     Ok(if args.json { data.to_string() } else { text })

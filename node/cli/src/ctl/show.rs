@@ -15,7 +15,7 @@ use std::fmt::Write;
 /// The answer to `command` as text.
 pub(super) fn show(command: &CtlCommand, data: &Value) -> Result<String, CtlError> {
     Ok(match command {
-        CtlCommand::Status => status(data)?,
+        CtlCommand::Status => status(data, super::confirm::is_typed_at_a_terminal())?,
         CtlCommand::Recover { .. } | CtlCommand::Certs { .. } | CtlCommand::Limits { .. } | CtlCommand::Windows { .. } => lines(data),
         CtlCommand::BlockedQueries(_) => {
             let row = |query: &Value| ["pattern", "regex", "reason"].map(|name| cell(&query[name])).to_vec();
@@ -71,8 +71,8 @@ pub(super) fn show(command: &CtlCommand, data: &Value) -> Result<String, CtlErro
     })
 }
 
-/// The summary, the fields of the status, then each problem, warning and note on a line of its own.
-fn status(data: &Value) -> Result<String, CtlError> {
+/// The summary, the fields of the status, then each problem, warning and note on a line of its own. A person gets the fields last.
+fn status(data: &Value, is_for_person: bool) -> Result<String, CtlError> {
     let status: Status = decode(data)?;
     // The fields come from the JSON, so that those of a newer node are shown and those that an older one lacks are not.
     let mut fields = data.clone();
@@ -86,11 +86,16 @@ fn status(data: &Value) -> Result<String, CtlError> {
             fields.insert("encryptionKeys".to_owned(), data["encryptionKeys"].as_array().into_iter().flatten().map(describe).collect());
         }
     }
-    let mut shown = vec![health::summary(&status), String::new(), lines(&fields)];
-    shown.extend(health::problem_lines(&status));
+    let mut shown: Vec<String> = health::problem_lines(&status).collect();
     shown.extend(status.warnings.iter().map(|warning| format!("WARNING: {warning}")));
     shown.extend(status.notes.iter().map(|note| format!("NOTE: {note}")));
-    Ok(shown.join("\n"))
+    if is_for_person {
+        shown.extend((!shown.is_empty()).then(String::new));
+        shown.push(lines(&fields));
+    } else {
+        shown.insert(0, lines(&fields));
+    }
+    Ok(format!("{}\n\n{}", health::summary(&status), shown.join("\n")))
 }
 
 /// What a workspace took and holds: a line for each number.

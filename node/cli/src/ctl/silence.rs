@@ -1,5 +1,6 @@
 //! `flotilla ctl silence`: lists, creates and expires silences.
 
+use super::access::CallerView;
 use super::alerts::show::{escaped, table};
 use super::alerts::{get, parameters, parse_matchers, read_body, route};
 use super::answer::{decode, field};
@@ -16,6 +17,7 @@ use model::time::{format_time, parse_duration, parse_time};
 use model::{Clock, Timestamp};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::io::Write;
 
 /// Arguments of `flotilla ctl silence`.
 #[derive(Debug, Args)]
@@ -63,6 +65,9 @@ struct AddArgs {
     /// Name of the author.
     #[arg(long, value_name = "NAME", env = "USER", default_value = "flotilla-ctl")]
     author: String,
+    /// Create the silence although only external Alertmanagers notify, for which it has no effect.
+    #[arg(long)]
+    built_in: bool,
 }
 
 #[derive(Deserialize)]
@@ -125,6 +130,14 @@ async fn add(caller: &Caller, workspace: &str, silence: &AddArgs) -> Result<(Str
         return Err(CtlError::Refused(
             "the silence must end after its start and by the year 9999; check --start and --duration".to_owned(),
         ));
+    }
+    let view = CallerView::read(caller, workspace).await;
+    if let Some(external) = view.external_alertmanagers() {
+        let cause = format!("the alerts of this workspace go to {external}, which does not know this silence; create it there with amtool");
+        if view.has_only_external_alertmanagers() && !silence.built_in {
+            return Err(CtlError::Refused(format!("{cause}, or pass --built-in to create it here without an effect")));
+        }
+        writeln!(std::io::stderr().lock(), "warning: {cause}")?;
     }
     let (start, end) = (format_time(start_ms), format_time(end_ms));
     let body = json!({"matchers": matchers, "startsAt": start, "endsAt": end, "createdBy": silence.author, "comment": silence.comment});

@@ -11,8 +11,16 @@ const RESERVE_BYTES_MIN: u64 = 32 << 20;
 
 /// Returns the size of the file system that has a path, or would have it, if that is known.
 pub(super) fn volume_bytes(path: &Path) -> Option<u64> {
-    let volume = std::path::absolute(path).ok()?.ancestors().find_map(|path| rustix::fs::statvfs(path).ok())?;
-    Some(volume.f_blocks.saturating_mul(volume.f_frsize)).filter(|bytes| *bytes > 0)
+    volume(path).map(|volume| volume.f_blocks.saturating_mul(volume.f_frsize))
+}
+
+/// Returns the free space of the same file system.
+pub(super) fn free_bytes(path: &Path) -> Option<u64> {
+    volume(path).map(|volume| volume.f_bavail.saturating_mul(volume.f_frsize))
+}
+
+fn volume(path: &Path) -> Option<rustix::fs::StatVfs> {
+    std::path::absolute(path).ok()?.ancestors().find_map(|path| rustix::fs::statvfs(path).ok()).filter(|volume| volume.f_blocks > 0)
 }
 
 /// Returns the reserve for a volume on which the default is too large.

@@ -43,14 +43,17 @@ fn flags_keep_their_meaning_and_those_without_effect_are_named_once() {
             retention_ms: Some(9 * DAY_MS),
             out_of_order_window_ms: None,
             route_prefix: "/prom".to_owned(),
+            external_path: "/prom".to_owned(),
+            listen_addresses: Vec::new(),
             changes,
             host_name,
             alert_restore,
             size_limit: None,
-            users_file: None,
+            web_file: None,
             may_quit: false,
             labels_alertmanagers: false,
             default_rpc_address: Some(Address::new("127.0.0.1", 9481)),
+            trial: None,
         }
     );
     assert_eq!(warnings, ["these flags have no effect: --web.console.templates, --storage.tsdb.no-lockfile, --enable-feature=old-ui"]);
@@ -96,10 +99,7 @@ fn what_would_lose_samples_or_protection_is_refused() {
     assert!(error("--agent").contains("agent mode") && error("--enable-feature=agent").contains("agent mode"));
     assert!(error("--storage.tsdb.path").contains("expected a value") && error("--web.enable-lifecycl").contains("--web.enable-lifecycl"));
     assert!(error(&with_file("web.config.file", "tls_server_config: {basic_auth_users: {a: b}}")).contains("basic_auth_users"));
-    assert!(error(&with_file("web.config.file", "tls_server_config: {client_allowed_sans: [a]}")).contains("client_allowed_sans"));
-    assert!(error(&with_file("web.config.file", "tls_server_config: {min_version: TLS13}")).contains("TLS 1.2"));
-    let tls = settings(&with_file("web.config.file", "tls_server_config: {cert_file: c, key_file: /k, min_version: TLS12}"));
-    assert!(tls.contains(&format!("--web.tls-cert-file={}/c --web.tls-key-file=/k --web.tls=required", dir.path().display())), "{tls}");
+    assert!(settings(&with_file("web.config.file", "tls_server_config: {cert_file: c, key_file: /k}")).contains("--web.tls=required"));
     let line = with_file("config.file", "storage: {tsdb: {retention: {time: 1y}}}") + " --storage.tsdb.retention.time=1d";
     assert_eq!(translated(&line).unwrap().replacement.retention_ms, Some(365 * DAY_MS));
     let with_window = |text: &str| with_file("config.file", &format!("storage: {{tsdb: {{out_of_order_time_window: {text}}}}}"));
@@ -108,4 +108,31 @@ fn what_would_lose_samples_or_protection_is_refused() {
         assert_eq!((translation.replacement.out_of_order_window_ms, translation.warnings.len()), (Some(window_ms), warnings));
     }
     assert!(error(&with_window("soon")).contains("out_of_order_time_window"));
+}
+
+#[test]
+fn a_trial_has_its_own_port_directory_and_bounds_and_no_setting_that_sends() {
+    let line = "--web.listen-address=localhost:9090 --web.listen-address 192.0.2.1:9091 --web.external-url=http://h/p --trial";
+    let Translation { serve, replacement, .. } = translated(line).unwrap();
+    assert_eq!(replacement.listen_addresses, [Address::new("192.0.2.1", 9480), Address::new("localhost", 9480)]);
+    assert_eq!([serve.flags.get(&s::NODE_DATA), serve.flags.get(&s::WEB_EXTERNAL_URL)], [Some("flotilla-trial"), None]);
+    let number = |setting| serve.flags.get(setting).unwrap().parse::<u64>().unwrap();
+    assert_eq!(replacement.size_limit.unwrap().bytes, number(&s::STORAGE_MIN_FREE) / 2);
+    assert!(number(&s::STORAGE_MEMORY) <= (Machine::read().memory_bytes / 16).max(64 << 20));
+    let error = |line: &str| translated(line).unwrap_err().to_string();
+    for line in ["--trial=9090", "--trial=yes", "--trial --web.listen-address=:9480"] {
+        assert!(error(line).contains("a port that Prometheus does not use"), "{line}");
+    }
+    for flag in ["--initial-nodes", "--backup.url", "--cold.url", "--emergency.webhook-url", "--tracing.endpoint"] {
+        assert!(error(&format!("--trial {flag}=x")).ends_with(flag), "{flag}");
+    }
+}
+
+#[test]
+fn the_help_lists_the_flags_that_have_an_effect() {
+    let help = crate::help::command().try_get_matches_from(["flotilla", "prometheus", "--help"]).unwrap_err().to_string();
+    let switches = SWITCHES.split_whitespace().filter(|name| name.starts_with("web.") || name.starts_with("confirm"));
+    for flag in TRANSLATED.split_whitespace().chain(switches).chain([listen::FLAG, trial::FLAG]) {
+        assert!(help.contains(&format!("--{flag}")), "{flag}");
+    }
 }

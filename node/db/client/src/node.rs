@@ -45,7 +45,7 @@ pub trait LocalNode: Debug + Send + Sync {
     fn report_egress_fault(&self, fault: EgressFault);
     /// The free space of its data directory at the last measurement, or [`u64::MAX`] if there is none.
     fn free_disk_bytes(&self) -> u64;
-    /// Whether it belongs to a clone that may not scrape, notify or forward yet.
+    /// Whether it may not notify or forward: it is a trial, or belongs to a clone that may not scrape yet either.
     fn is_paused(&self) -> bool;
     /// Waits until it is not paused. It is never paused again.
     fn unpaused(&self) -> BoxFuture<'_, ()>;

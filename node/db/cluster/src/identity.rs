@@ -120,7 +120,10 @@ pub fn replace_json(dir: &Path, name: &str, value: &impl Serialize) -> io::Resul
 }
 
 /// Reads the file `name` of `dir`, if it exists.
-pub(crate) fn read_json<T: serde::de::DeserializeOwned>(dir: &Path, name: &str) -> Result<Option<T>, IdentityError> {
+///
+/// # Errors
+/// The file cannot be read or parsed.
+pub fn read_json<T: serde::de::DeserializeOwned>(dir: &Path, name: &str) -> Result<Option<T>, IdentityError> {
     let path = dir.join(name);
     match fs::read(&path) {
         Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| IdentityError::Malformed { path, detail: error.to_string() }),

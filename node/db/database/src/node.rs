@@ -84,11 +84,11 @@ impl LocalNode for Database {
     }
 
     fn is_paused(&self) -> bool {
-        self.cluster.copies().has(Restriction::Paused)
+        self.cluster.config().is_trial() || self.cluster.copies().has(Restriction::Paused)
     }
 
     fn unpaused(&self) -> BoxFuture<'_, ()> {
-        self.cluster.copies().unpaused().boxed()
+        if self.cluster.config().is_trial() { std::future::pending().boxed() } else { self.cluster.copies().unpaused().boxed() }
     }
 }
 

@@ -16,6 +16,7 @@ use alerting::alertmanager::config::Addition;
 use cache::Cache;
 use db_client::{LocalNode, Metadata};
 use destination::Alertmanager;
+use model::WorkspaceId;
 use parking_lot::Mutex;
 use settings::Settings;
 use std::collections::BTreeMap;
@@ -57,9 +58,11 @@ impl RuleDefinitions {
         self.operator_alertmanagers.send_replace(alertmanagers);
     }
 
-    /// Follows the Alertmanagers of the operator's file, if it is that of `workspace`.
+    /// Follows the Alertmanagers of the operator's file, if they get the alerts of `workspace`.
     pub fn watch_operator_alertmanagers(&self, workspace: &str) -> Option<watch::Receiver<Vec<Arc<Alertmanager>>>> {
-        (workspace == self.local.config().scrape.workspace).then(|| self.operator_alertmanagers.subscribe())
+        let config = self.local.config();
+        let is_shared = workspace == WorkspaceId::SYSTEM && config.self_metrics.uses_external_alertmanagers;
+        (is_shared || workspace == config.scrape.workspace).then(|| self.operator_alertmanagers.subscribe())
     }
 
     /// Returns all external Alertmanagers of a workspace: those of its `settings`, and those of the operator's file on this node.

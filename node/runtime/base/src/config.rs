@@ -33,6 +33,7 @@ mod store;
 mod tls;
 mod value;
 mod variables;
+mod web_file;
 
 #[cfg(test)]
 mod tests;
@@ -53,7 +54,7 @@ pub use keys::{KeysConfig, KmsConfig, VaultConfig, VaultToken};
 pub use legacy::Legacy;
 pub use machine::Machine;
 pub use redacted::RedactedSettings;
-pub use replacement::{AlertRestore, Changes, Replacement, SizeLimit};
+pub use replacement::{AlertRestore, Changes, Replacement, SizeLimit, Trial};
 pub use resolve::Effective;
 pub use rules::RulesConfig;
 pub use scrape::{ScrapeConfig, ScrapeEnvironment};
@@ -64,6 +65,7 @@ pub use store::{AzureConfig, AzureCredentials, BackupLocation, BucketService, S3
 pub use tls::{ClientAuth, RpcTls, TlsMode, WebTls};
 pub use value::{CorsOrigin, ValueError, cluster_name, read_text};
 pub use variables::CredentialVariables;
+pub use web_file::{ClientPolicy, PemSource, RateLimit, WebFile, WebFileError, WebFileTls};
 
 /// Everything that a node is told at its start.
 #[derive(Debug, Clone)]
@@ -249,6 +251,12 @@ impl Config {
         self.node.reload_on_sighup || self.scrape.has_files()
     }
 
+    /// Whether the node runs beside a Prometheus, and so sends nothing but scrapes and discovery requests.
+    #[must_use]
+    pub fn is_trial(&self) -> bool {
+        self.replacement.as_ref().is_some_and(|replacement| replacement.trial.is_some())
+    }
+
     /// Where users reach the cluster, without a slash at the end. By default that is this node's HTTP address, with the advertised
     /// host in place of a wildcard. In the place of a Prometheus it is the host name, since a single node advertises loopback.
     #[must_use]
@@ -402,6 +410,8 @@ pub struct SelfMetricsConfig {
     pub interval: Option<Duration>,
     /// Whether the workspace `system` gets the built-in alert rules.
     pub has_alerts: bool,
+    /// Whether its alerts also go to the Alertmanagers of `prometheus.yml`.
+    pub uses_external_alertmanagers: bool,
 }
 
 /// Log lines.

@@ -1,4 +1,4 @@
-//! Explains why a node is denied access to its data directory.
+//! The size of a data directory, and why a node is denied access to it.
 
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
@@ -35,6 +35,14 @@ pub fn find_denial(data: &Path) -> Option<AccessDenied> {
     let path = first_denied(existing, if existing == data { DEPTH } else { 0 })?;
     let owner = user_name(fs::metadata(&path).ok()?.uid());
     Some(AccessDenied { path, owner, user: user_name(rustix::process::getuid().as_raw()), data: data.display().to_string() })
+}
+
+/// Returns the size of the files below `path`, without following links. What cannot be read counts as empty.
+#[must_use]
+pub fn size_bytes(path: &Path) -> u64 {
+    let of_entry =
+        |entry: fs::DirEntry| entry.metadata().map_or(0, |file| if file.is_dir() { size_bytes(&entry.path()) } else { file.len() });
+    fs::read_dir(path).into_iter().flatten().flatten().map(of_entry).sum()
 }
 
 fn first_denied(path: &Path, depth: usize) -> Option<PathBuf> {

@@ -64,6 +64,18 @@ impl Listen for TcpListener {
     }
 }
 
+/// Takes the connections of several sockets. There must be at least one.
+impl<L: Listen> Listen for Vec<L> {
+    type Stream = L::Stream;
+
+    async fn accept(&self) -> io::Result<(L::Stream, SocketAddr)> {
+        if let [only] = &self[..] {
+            return only.accept().await;
+        }
+        futures::future::select_all(self.iter().map(|listener| Box::pin(listener.accept()))).await.0
+    }
+}
+
 /// A machine.
 pub trait Host: Send + Sync + 'static {
     /// What it listens with.

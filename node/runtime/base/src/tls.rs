@@ -7,6 +7,7 @@
 //! | [`pem`] | reading PEM files |
 //! | [`validity`] | validity periods, and faults that peers would reject |
 //! | [`trust`] | verifying a server by a CA file |
+//! | [`web_file`], `clients` | the `tls_server_config` of Prometheus, and its checks of clients |
 //! | [`watched`] | the same files again when they change |
 //! | [`accept`] | the server's side of a handshake, bounded in time and number |
 //! | [`connect`] | the client's side between nodes |
@@ -18,6 +19,7 @@
 
 pub mod accept;
 pub mod authority;
+mod clients;
 pub mod connect;
 mod curves;
 pub mod identity;
@@ -30,6 +32,7 @@ mod tests;
 pub mod trust;
 pub mod validity;
 pub mod watched;
+pub mod web_file;
 
 pub use accept::Acceptor;
 pub use connect::NodeConnector;
@@ -100,7 +103,12 @@ impl Tls {
         let mut tls = Self::default();
         let web = &config.web.tls;
         if web.mode != TlsMode::Off {
-            let files = Arc::new(Watched::open("web", material::Source::Web(web.clone()))?);
+            let web_file = config.replacement.as_ref().and_then(|replacement| replacement.web_file.clone());
+            let source = match web_file.filter(|path| [&web.cert_file, &web.key_file, &web.client_ca_file].contains(&&Some(path.clone()))) {
+                Some(path) => material::Source::WebFile(web_file::WebFileSource { path, settings: web.clone() }),
+                None => material::Source::Web(web.clone()),
+            };
+            let files = Arc::new(Watched::open("web", source)?);
             tls.web = Some(Arc::new(Acceptor::for_web(Arc::clone(&files), web.mode)));
             tls.watched.push(files);
         }

@@ -12,6 +12,7 @@
 //! | `dashboards` | Reading the directory of dashboards |
 //! | `workspace` | Creating and marking the workspace |
 //! | `leader` | Applying the file |
+//! | `startup` | Waiting for the file to apply after a start |
 //! | `reload` | Reloading on all nodes |
 
 mod alertmanagers;
@@ -21,6 +22,7 @@ mod leader;
 mod read;
 mod reload;
 mod sections;
+mod startup;
 mod watched;
 mod workspace;
 
@@ -30,6 +32,7 @@ pub use inputs::FileError;
 pub use leader::follow;
 pub use reload::{ReloadError, answer, reload_cluster};
 pub use sections::{Section, override_warning};
+pub use startup::{applied, is_applying};
 
 use crate::definitions::Problem;
 use crate::{ScraperHandle, metrics};
@@ -64,6 +67,8 @@ pub struct Files {
     /// Has a receiver for as long as this node leads the workspace.
     leading: watch::Sender<()>,
     applied: watch::Sender<Applied>,
+    /// Whether the node no longer waits for the file that it has started with.
+    has_started: watch::Sender<bool>,
     alertmanagers: watch::Sender<alertmanagers::Found>,
     /// Locked during a read of the files, on a thread that may block.
     watched: Mutex<(Watched<Loaded>, Watched<Sources>)>,
@@ -210,7 +215,7 @@ pub fn run(node: Arc<ScraperHandle>, limits: Limits) -> BoxFuture<'static, ()> {
                 refresh_off_reactor(&node, Read::IfChanged).await;
             }
         };
-        tokio::join!(poll, workspace::maintain(&node, limits), Box::pin(alertmanagers::follow(&node)));
+        tokio::join!(poll, workspace::maintain(&node, limits), Box::pin(alertmanagers::follow(&node)), Box::pin(startup::watch(&node)));
     })
 }
 

@@ -76,6 +76,11 @@ pub async fn sync(node: &ScraperHandle, workspace: &str, owner: &str, files: &BT
     problems
 }
 
+/// Whether [`sync`] would change nothing in `workspace`.
+pub(crate) fn is_synced(workspace: &WorkspaceRecord, owner: &str, files: &BTreeMap<String, Vec<u8>>) -> bool {
+    plan(&workspace.service.rules, owner, files).iter().all(|planned| planned.1 == Step::Foreign)
+}
+
 /// What a user is told about a change that was stored.
 #[derive(Debug, Default)]
 pub struct Notes {

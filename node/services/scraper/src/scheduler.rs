@@ -105,7 +105,9 @@ struct Ticker {
 
 /// Runs until dropped.
 pub(crate) async fn run(node: Arc<ScraperHandle>) {
-    node.local.unpaused().await;
+    if !node.local.config().is_trial() {
+        node.local.unpaused().await;
+    }
     queue::resume(&node).await;
     let (mut ticker, mut changes) = (Ticker::default(), node.lists.watch());
     loop {

@@ -4,7 +4,7 @@
 //! A rule is skipped until the samples that it reads are stored.
 
 use super::imported::{DirectoryPart, ImportOutcome, Imported};
-use super::tool;
+use super::{tool, trial};
 use api::ApiHandle;
 use api::server::router::Shared;
 use base::config::Replacement;
@@ -18,7 +18,7 @@ use model::time::format_time;
 use rules::ImportedHistory;
 use std::ffi::OsString;
 use std::io;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -29,12 +29,15 @@ use storage::removals;
 const STAGE_DAYS: [i64; 2] = [1, 7];
 /// The exit status of an import that has skipped damaged, refused or unreadable samples.
 const EXIT_INCOMPLETE: i32 = 3;
-const IMPORTING: &str = "the samples of Prometheus are being imported, so queries may lack history, and the rules that need it are skipped";
+pub(super) const IMPORTING: &str =
+    "the samples of Prometheus are being imported, so queries may lack history, and the rules that need it are skipped";
+/// How often a trial begins the import of one range.
+const ATTEMPTS_MAX: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(250);
 const REPORT_PAUSE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
-enum TakeoverError {
+pub(super) enum TakeoverError {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("the storage settings were not applied: {0}")]
@@ -47,11 +50,16 @@ enum TakeoverError {
     Import { status: ExitStatus },
     #[error("samples were damaged or refused, or could not be read; delete {} to import again, or move the files of Prometheus away to accept the loss", record.display())]
     Incomplete { record: PathBuf },
+    #[error("samples were damaged or refused, or could not be read; delete {} to begin the trial again", data.display())]
+    IncompleteTrial { data: PathBuf },
 }
 
 /// Imports what is due. Afterwards all rules run, and the status has the outcome.
 pub(super) async fn run(node: &ApiHandle, shared: &Shared, replacement: &Replacement) {
-    let result = Box::pin(take_over(node, shared, replacement)).await;
+    let result = match replacement.trial {
+        Some(_) => Box::pin(trial::import(node, shared, replacement)).await,
+        None => Box::pin(take_over(node, shared, replacement)).await,
+    };
     node.rules().set_imported_history(ImportedHistory::Complete);
     let warning =
         result.err().map(|error| format!("the history of Prometheus may be incomplete: {error}; see the log, and restart the node"));
@@ -64,11 +72,31 @@ async fn take_over(node: &ApiHandle, shared: &Shared, replacement: &Replacement)
     let mut imported = Imported::read(path, &node.cluster().config().node.data)?;
     let is_head_new = imported.is_due(DirectoryPart::Head);
     // Blocks that only a longer retention makes due again hold no rule.
-    let importer = Importer { node, shared, path, awaited: imported.range_of_due_blocks(path, node.cluster().clock().now_ms()) };
+    let awaited = imported.range_of_due_blocks(path, node.cluster().clock().now_ms());
+    let importer = Importer { node, shared, path, awaited, of_trial: None };
     if !is_head_new {
         importer.release_head();
     }
     node.replacement().report().import_warning = (is_head_new || imported.is_due(DirectoryPart::Blocks)).then(|| IMPORTING.to_owned());
+    imported.set_retention(apply_settings(node, replacement).await?);
+    let due: Vec<_> = DirectoryPart::ALL.into_iter().filter(|part| imported.is_due(*part)).collect();
+    let mut result = Ok(());
+    for part in &due {
+        node.replacement().report().import_warning = Some(IMPORTING.to_owned());
+        tracing::info!(path = %path.display(), "importing {part} of Prometheus");
+        // A part that fails does not keep the other from being imported.
+        let recorded = importer.import(*part).await.and_then(|outcome| Ok(imported.record(*part, outcome)?));
+        result = result.and(recorded);
+    }
+    result?;
+    if !due.is_empty() {
+        tracing::info!("the import has ended; the files of Prometheus are unchanged, and are no longer read");
+    }
+    if imported.has_loss() { Err(TakeoverError::Incomplete { record: imported.into_path() }) } else { Ok(()) }
+}
+
+/// Waits until the node is ready, applies the retention and the out-of-order window, and returns the retention.
+pub(super) async fn apply_settings(node: &ApiHandle, replacement: &Replacement) -> Result<i64, TakeoverError> {
     let id = &node.cluster().config().scrape.workspace;
     let (workspace, now_ms) = loop {
         match node.cluster().meta().workspace(id).zip(node.cluster().time().now().ok()).filter(|_| api::health::missing(node).is_none()) {
@@ -94,21 +122,7 @@ async fn take_over(node: &ApiHandle, shared: &Shared, replacement: &Replacement)
         configure(node, id, command, now_ms).await?;
     }
     let reported_ms = if is_reported { Some(report_retention(node, replacement).await?) } else { None };
-    imported.set_retention(reported_ms.or(raised_ms).unwrap_or(limits.retention_ms));
-    let due: Vec<_> = DirectoryPart::ALL.into_iter().filter(|part| imported.is_due(*part)).collect();
-    let mut result = Ok(());
-    for part in &due {
-        node.replacement().report().import_warning = Some(IMPORTING.to_owned());
-        tracing::info!(path = %path.display(), "importing {part} of Prometheus");
-        // A part that fails does not keep the other from being imported.
-        let recorded = importer.import(*part).await.and_then(|outcome| Ok(imported.record(*part, outcome)?));
-        result = result.and(recorded);
-    }
-    result?;
-    if !due.is_empty() {
-        tracing::info!("the import has ended; the files of Prometheus are unchanged, and are no longer read");
-    }
-    if imported.has_loss() { Err(TakeoverError::Incomplete { record: imported.into_path() }) } else { Ok(()) }
+    Ok(reported_ms.or(raised_ms).unwrap_or(limits.retention_ms))
 }
 
 /// Tells the cluster this node's retention flag, and returns the retention that applies.
@@ -145,22 +159,24 @@ async fn configure(node: &ApiHandle, id: &str, command: ServiceCommand, now_ms: 
 }
 
 /// Imports the parts of one data directory.
-struct Importer<'a> {
-    node: &'a ApiHandle,
-    shared: &'a Shared,
-    path: &'a Path,
+pub(super) struct Importer<'a> {
+    pub(super) node: &'a ApiHandle,
+    pub(super) shared: &'a Shared,
+    pub(super) path: &'a Path,
     /// The time range of the blocks that rules wait for.
-    awaited: Option<Range<Timestamp>>,
+    pub(super) awaited: Option<Range<Timestamp>>,
+    /// The times that a trial imports. Its Prometheus is still running.
+    pub(super) of_trial: Option<RangeInclusive<Timestamp>>,
 }
 
 impl Importer<'_> {
     /// Lets the rules run that need no block.
-    fn release_head(&self) {
+    pub(super) fn release_head(&self) {
         let history = self.awaited.as_ref().map_or(ImportedHistory::Complete, |range| ImportedHistory::Since(range.end));
         self.node.rules().set_imported_history(history);
     }
 
-    async fn import(&self, part: DirectoryPart) -> Result<ImportOutcome, TakeoverError> {
+    pub(super) async fn import(&self, part: DirectoryPart) -> Result<ImportOutcome, TakeoverError> {
         if part == DirectoryPart::Head {
             let outcome = self.import_range(part, None, None).await;
             self.release_head();
@@ -176,8 +192,32 @@ impl Importer<'_> {
         Ok(outcome.max(self.import_range(part, None, end_ms).await?))
     }
 
-    /// Both ends are included.
-    async fn import_range(
+    /// Both ends are included. A running Prometheus can delete a file that is being read, and then has its samples in another.
+    pub(super) async fn import_range(
+        &self,
+        part: DirectoryPart,
+        start_ms: Option<Timestamp>,
+        end_ms: Option<Timestamp>,
+    ) -> Result<ImportOutcome, TakeoverError> {
+        let Some(times) = &self.of_trial else { return self.run_import(part, start_ms, end_ms).await };
+        let start_ms = start_ms.unwrap_or(0).max(*times.start());
+        let end_ms = end_ms.unwrap_or(Timestamp::MAX).min(*times.end());
+        if start_ms > end_ms {
+            return Ok(ImportOutcome::Complete);
+        }
+        let mut attempts = 1;
+        loop {
+            let files = trial::files_of_prometheus(self.path);
+            let result = self.run_import(part, Some(start_ms), Some(end_ms)).await;
+            if matches!(result, Ok(ImportOutcome::Complete)) || attempts == ATTEMPTS_MAX || files.iter().all(|file| file.exists()) {
+                return result;
+            }
+            tracing::info!("Prometheus has compacted its files meanwhile, so the import is repeated");
+            attempts += 1;
+        }
+    }
+
+    async fn run_import(
         &self,
         part: DirectoryPart,
         start_ms: Option<Timestamp>,

@@ -19,7 +19,7 @@ pub(super) enum DirectoryPart {
 }
 
 /// How an import has ended that read all of its part.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub(super) enum ImportOutcome {
     Complete,
     /// Samples within the retention were damaged, refused or left behind.

@@ -23,11 +23,17 @@ pub(in crate::app) fn mark_directory(config: &Config) -> io::Result<()> {
 
 /// Runs until dropped, if there is a limit.
 pub(super) async fn run(node: &ApiHandle, replacement: &Replacement) {
-    let Some(limit) = replacement.size_limit else { return };
+    let Some(configured) = replacement.size_limit else { return };
+    let name = if replacement.trial.is_some() { "The size limit of the trial" } else { NAME };
     let config = node.cluster().config();
     let is_confirmed = config.node.data.join(SizeLimit::MARK).exists();
     let mut logged = None;
     loop {
+        let limit = if replacement.trial.is_some() {
+            SizeLimit { bytes: configured.bytes.min(room_bytes(node)), ..configured }
+        } else {
+            configured
+        };
         let obstacle = match is_confirmed {
             true => enforce(node, limit.bytes).await,
             false => {
@@ -38,7 +44,7 @@ pub(super) async fn run(node: &ApiHandle, replacement: &Replacement) {
         let obstacle = obstacle.or_else(|| shortfall(node, size.bytes(), limit.bytes).map(str::to_owned));
         let since = size.days.keys().next().map(|start_ms| format!(", by the days from {} on", format_time(*start_ms))).unwrap_or_default();
         let note = format!(
-            "{NAME} is {}, and {} are used{since}. {}",
+            "{name} is {}, and {} are used{since}. {}",
             mebibytes(limit.bytes),
             mebibytes(size.bytes()),
             obstacle.as_deref().unwrap_or("Above it, the oldest days are deleted.")
@@ -50,6 +56,13 @@ pub(super) async fn run(node: &ApiHandle, replacement: &Replacement) {
         node.replacement().report().size_note = Some(note);
         tokio::time::sleep(ROUND).await;
     }
+}
+
+/// Returns the size with which the volume keeps its reserve. It shrinks when Prometheus needs the space.
+fn room_bytes(node: &ApiHandle) -> u64 {
+    let config = node.cluster().config();
+    let used_bytes = StoredSize::of(node.storage(), &config.scrape.workspace).bytes();
+    used_bytes.saturating_add(node.cluster().disk_state().free_bytes()).saturating_sub(config.storage.min_free_bytes)
 }
 
 /// Returns why the limit is not applied, if it is not.

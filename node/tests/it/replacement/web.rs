@@ -3,8 +3,9 @@
 use super::{GLOBAL, status, value};
 use crate::support::http::client;
 use crate::support::scrape::write;
-use crate::support::{Node, Server, ctl, eventually, flotilla, free_ports, get, request, run};
+use crate::support::{FLOTILLA, Node, Server, ctl, eventually, flotilla, free_ports, get, peers, request, run};
 use std::net::TcpListener;
+use std::process::Command;
 
 /// The hashes of `se:same` and `other`, from libxcrypt.
 const HASHES: [&str; 2] =
@@ -17,7 +18,7 @@ async fn basic_auth_users_guard_every_route_and_follow_their_file() {
     write(&dir, "prometheus.yml", GLOBAL);
     write(&dir, "web.yml", "");
     let mut node = Node::prometheus(dir.path(), port, &["--web.config.file=web.yml", "--web.route-prefix=/p", "--auth=off"]);
-    for (text, expected) in [("{", 200), ("other: 1 # basic_auth_users", 200), ("basic_auth_users: {", 500), ("[]", 200)] {
+    for (text, expected) in [("{", 500), ("other: 1", 500), ("[]", 500), ("basic_auth_users:", 200)] {
         write(&dir, "web.yml", text);
         assert_eq!(get(port, "/-/healthy").unwrap().0, expected, "{text}");
     }
@@ -77,4 +78,25 @@ fn a_server_beside_another_needs_only_its_own_http_port_and_quits_on_request() {
         assert_eq!(request(port, "POST", "/-/quit", "").unwrap().0, 200);
         assert!(node.wait().success());
     }
+}
+
+/// Runs a script of `tests/clients` that starts both servers.
+fn run_beside_prometheus(command: &mut Command, script: &str) {
+    let dir = tempfile::tempdir().unwrap();
+    command.arg(format!("{}/tests/clients/{script}", env!("CARGO_MANIFEST_DIR"))).arg(peers::program("prometheus")).arg(FLOTILLA);
+    run(command.arg(free_ports(5).to_string()).current_dir(&dir).env("PYTHONDONTWRITEBYTECODE", "1"))
+        .unwrap_or_else(|error| panic!("{error}"));
+}
+
+#[test]
+#[ignore = "needs FLOTILLA_CLIENTS"]
+fn every_field_of_the_web_configuration_admits_the_clients_that_prometheus_admits() {
+    run_beside_prometheus(&mut Command::new(peers::program("python")), "web_config.py");
+}
+
+#[test]
+#[ignore = "needs FLOTILLA_CLIENTS, user namespaces"]
+fn every_listen_address_reaches_the_clients_that_it_reaches_in_prometheus() {
+    let mut command = Command::new("unshare");
+    run_beside_prometheus(command.args(["--map-root-user", "--mount", "--net"]).arg(peers::program("python")), "listen_addresses.py");
 }

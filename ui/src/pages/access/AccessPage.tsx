@@ -17,11 +17,14 @@ const TABS: Tab[] = [
 ];
 
 export default function AccessPage() {
-  const { principal } = useSession();
+  const { principal, refusesChanges } = useSession();
   return (
     <>
       {!principal && (
-        <Alert color="orange">Access control is off, so everyone may do everything. Start the nodes with a root key to turn it on.</Alert>
+        <Alert color="orange">
+          Access control is off, so everyone may {refusesChanges ? "read, and only flags allow changes" : "do everything"}. Start the nodes
+          with a root key to turn it on.
+        </Alert>
       )}
       <PageTabs tabs={TABS} />
     </>

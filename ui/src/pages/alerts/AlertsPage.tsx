@@ -1,7 +1,9 @@
 import "./alerts.css";
 import { lazy } from "react";
+import { useSession } from "../../app/session";
 import { PageTabs, type Tab } from "../../components/PageTabs";
 import { AlertGroups } from "./AlertGroups";
+import { ExternalNotice } from "./ExternalNotice";
 import { History } from "./History";
 import { Rules } from "./Rules";
 import { SilenceDialog } from "./SilenceDialog";
@@ -24,10 +26,15 @@ const TABS: Tab[] = [
   { id: "why", title: "Why was I paged?", action: "aps:ListAlertManagerAlerts", Content: Why },
 ];
 
+/** These describe only the built-in Alertmanager. */
+const BUILT_IN_TABS = ["silences", "routing"];
+
 export default function AlertsPage() {
+  const isExternal = useSession().alertDelivery === "external";
   return (
     <>
-      <PageTabs tabs={TABS} />
+      <ExternalNotice />
+      <PageTabs tabs={TABS.filter(({ id }) => !isExternal || !BUILT_IN_TABS.includes(id))} />
       <SilenceDialog />
     </>
   );

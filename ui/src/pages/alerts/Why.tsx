@@ -1,6 +1,6 @@
 import { Badge, List } from "@mantine/core";
 import { useJson } from "../../api/hooks";
-import { useSession } from "../../app/session";
+import { useSession, type Session } from "../../app/session";
 import { LabelList } from "../../components/LabelList";
 import { Empty, Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
@@ -56,13 +56,21 @@ export function Why() {
   );
 }
 
-function reasons({ state, routes, silencedBy, inhibitedBy }: Explanation): string[] {
+function reasons({ state, routes, silencedBy, inhibitedBy }: Explanation, { alertDelivery, isTrial }: Session): string[] {
+  if (isTrial) return ["This node is a trial, so it sends no notifications."];
+  if (alertDelivery === "external")
+    return [
+      state === "unknown"
+        ? "No alert with these labels is known."
+        : "It is sent to the external Alertmanager, which decides who is notified.",
+    ];
   return [
     ...(state === "unknown" ? ["No alert with these labels is known. This is what would happen to one."] : []),
     ...silencedBy.map(({ createdBy, endsAt, comment }) => `It is silenced by ${createdBy} until ${formatTime(endsAt)}: ${comment}`),
     ...(inhibitedBy ? [`It is inhibited by the alert ${matchersOf(inhibitedBy.labels ?? {})}.`] : []),
     ...routes.map(({ receiver, integrations, groupWait, repeatInterval, mutedBy, nextFlush }) => {
-      if (integrations.length === 0) return `It is routed to ${receiver}, which notifies nobody.`;
+      if (integrations.length === 0)
+        return `${alertDelivery === "both" ? "Here it" : "It"} is routed to ${receiver}, which notifies nobody.`;
       const route = `It is routed to ${receiver} (${integrations.join(", ")}), after ${groupWait} and again every ${repeatInterval}.`;
       if (mutedBy.length > 0) return `${route} The route is muted now by ${mutedBy.join(", ")}.`;
       return nextFlush ? `${route} Its group is next checked at ${formatTime(nextFlush)}.` : route;
@@ -71,11 +79,12 @@ function reasons({ state, routes, silencedBy, inhibitedBy }: Explanation): strin
 }
 
 function Answer(alert: Explanation) {
+  const session = useSession();
   return (
     <Section title={alert.labels.alertname ?? "Alert"} actions={<Badge color={stateColor(alert.state)}>{alert.state}</Badge>}>
       <LabelList labels={alert.labels} />
       <List size="sm" listStyleType="disc" className="user-text">
-        {reasons(alert).map((reason, index) => (
+        {reasons(alert, session).map((reason, index) => (
           <List.Item key={index}>{reason}</List.Item>
         ))}
       </List>

@@ -60,10 +60,10 @@ pub(crate) fn notes(node: &ApiHandle, meta: &MetaState, seen: &Observations) -> 
     notes.extend(layout::notes(meta));
     notes.extend(key_files::notes(meta));
     notes.extend(crate::admin::undo_api::notes(meta));
-    notes.extend(node.replacement().report().size_note.clone());
     notes.extend(assess::limit_notes(meta, seen));
     let advised = seen.differences.iter().filter(|difference| difference.setting.agreement == Agreement::Should);
     notes.extend(advised.map(|difference| agreement::describe(meta, difference)));
+    notes.extend(crate::replacement::notes::notes(node, meta, seen.warnings.iter().chain(&notes)));
     notes
 }
 

@@ -137,6 +137,11 @@ impl Server {
         self.retry(path, || self.json(self.http.get(self.url(path)).query(query))).await
     }
 
+    /// Posts a form, for a request that only reads.
+    pub(crate) async fn post_form<T: DeserializeOwned>(&self, path: &str, form: &[(&str, String)]) -> Result<T, TransferError> {
+        self.retry(path, || self.json(self.http.post(self.url(path)).form(form))).await
+    }
+
     /// Posts frames. The server must tolerate that they arrive more than once.
     pub(crate) async fn post_frames<T: DeserializeOwned>(
         &self,

@@ -14,8 +14,8 @@ use super::{Progress, Server, TransferError};
 /// The cluster, the workspace and the credentials.
 #[derive(Debug, Args)]
 pub(crate) struct ConnectionArgs {
-    /// URL of any node of the cluster.
-    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:9480", env = "FLOTILLA_URL", value_parser = parse_url)]
+    /// URL of any node of the cluster, or its HOST:PORT for HTTP.
+    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:9480", env = "FLOTILLA_URL", value_parser = parse_server)]
     url: Url,
     /// Workspace ID. Default: the workspace of the token, or `default`.
     #[arg(long, value_name = "ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
@@ -68,6 +68,17 @@ pub(crate) enum UrlError {
 
 pub(crate) fn parse_url(text: &str) -> Result<Url, UrlError> {
     if text.starts_with("http://") || text.starts_with("https://") { Ok(Url::parse(text)?) } else { Err(UrlError::Scheme) }
+}
+
+/// As [`parse_url`], but also takes `HOST:PORT`.
+pub(crate) fn parse_server(text: &str) -> Result<Url, UrlError> {
+    parse_url(&with_scheme(text))
+}
+
+/// Puts `http://` before an address that has no scheme.
+#[must_use]
+pub fn with_scheme(text: &str) -> String {
+    if text.is_empty() || text.contains("://") { text.to_owned() } else { format!("http://{text}") }
 }
 
 /// Returns the credentials of the flags `--user` and `--token`, or else those of the environment `variable`s.

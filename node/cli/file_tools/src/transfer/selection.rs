@@ -48,7 +48,7 @@ fn parse_selector(text: &str) -> Result<Selector, promql::ParseErrors> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum TimeArgument {
+pub(crate) enum TimeArgument {
     At(Timestamp),
     Date(Timestamp),
     Ago(i64),
@@ -56,22 +56,33 @@ enum TimeArgument {
 
 #[derive(Debug, thiserror::Error)]
 #[error("expected a time such as 2026-01-31T12:00:00Z, 2026-01-31, 1769860800 (seconds) or 30d, in the years 1970 to 9999")]
-struct NotATime;
+pub(crate) struct NotATime;
 
-fn parse_time_argument(text: &str) -> Result<TimeArgument, NotATime> {
+pub(crate) fn parse_time_argument(text: &str) -> Result<TimeArgument, NotATime> {
     let time = |text: &str| parse_time(text).ok().filter(|time_ms| (0..=TIME_MAX).contains(time_ms));
     let date = || time(&format!("{text}T00:00:00Z")).map(TimeArgument::Date);
     time(text).map(TimeArgument::At).or_else(date).or_else(|| parse_duration(text).ok().map(TimeArgument::Ago)).ok_or(NotATime)
 }
 
+impl TimeArgument {
+    /// A date stands for the time `within_day_ms` after its start.
+    pub(crate) fn resolve(self, now_ms: Timestamp, within_day_ms: i64) -> Timestamp {
+        match self {
+            Self::At(time_ms) => time_ms,
+            Self::Date(time_ms) => time_ms + within_day_ms,
+            Self::Ago(duration_ms) => (now_ms - duration_ms).max(0),
+        }
+    }
+}
+
 impl SelectionArgs {
+    pub(crate) fn has_start(&self) -> bool {
+        self.start.is_some()
+    }
+
     pub(crate) fn resolve(&self, now_ms: Timestamp) -> Result<Selection, TransferError> {
-        let resolve = |time, within_day| match time {
-            TimeArgument::At(time_ms) => time_ms,
-            TimeArgument::Date(time_ms) => time_ms + within_day,
-            TimeArgument::Ago(duration_ms) => (now_ms - duration_ms).max(0),
-        };
-        let (start_ms, end_ms) = (self.start.map(|time| resolve(time, 0)), self.end.map(|time| resolve(time, DAY_MS - 1)));
+        let start_ms = self.start.map(|time| time.resolve(now_ms, 0));
+        let end_ms = self.end.map(|time| time.resolve(now_ms, DAY_MS - 1));
         if let Some(start_ms) = start_ms
             && start_ms > end_ms.unwrap_or(now_ms)
         {

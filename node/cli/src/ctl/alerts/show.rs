@@ -1,5 +1,6 @@
 //! Alerts, events and explanations as text.
 
+use crate::ctl::access::CallerView;
 use crate::ctl::show::aligned;
 use alerting::LabelSet;
 use alerting::alertmanager::view::answers::{Event, ExplainedAlert, ExplainedSilence, Explanation};
@@ -73,12 +74,18 @@ pub(super) fn history(events: &[Event], has_more: bool) -> String {
     if has_more { format!("{shown}\nolder events are left out; raise --limit to see them") } else { shown }
 }
 
-pub(super) fn explanation(Explanation { matched, alerts, definition }: &Explanation) -> String {
-    let mut parts: Vec<String> = alerts.iter().map(explained_alert).collect();
+pub(super) fn explanation(Explanation { matched, alerts, definition }: &Explanation, view: &CallerView) -> String {
+    let is_external = view.has_only_external_alertmanagers();
+    let mut parts: Vec<String> = alerts.iter().map(|alert| explained_alert(alert, is_external)).collect();
     if *matched > alerts.len() {
         parts.push(format!("{matched} alerts have these labels, and {} are shown; add labels to select one", alerts.len()));
     }
-    match definition.as_deref() {
+    if view.is_trial {
+        parts.push("This node is a trial, so nothing is delivered.".to_owned());
+    } else if let Some(external) = view.external_alertmanagers() {
+        parts.push(format!("The alerts of this workspace go to {external}. Only it knows its routes, silences and notifications."));
+    }
+    match definition.as_deref().filter(|_| view.external_alertmanagers().is_none()) {
         Some("missing") => parts.push("The workspace has no Alertmanager configuration, so nothing is delivered.".to_owned()),
         Some("invalid") => parts.push("The stored Alertmanager configuration is invalid, so nothing is delivered.".to_owned()),
         _ => {}
@@ -86,13 +93,17 @@ pub(super) fn explanation(Explanation { matched, alerts, definition }: &Explanat
     parts.join("\n\n")
 }
 
-fn explained_alert(alert: &ExplainedAlert) -> String {
+/// With `is_external`, leaves out what only the built-in Alertmanager would do.
+fn explained_alert(alert: &ExplainedAlert, is_external: bool) -> String {
     let state = match alert.state.as_str() {
         "unknown" => "no known alert has these labels; such an alert would be handled as follows".to_owned(),
         "firing" => format!("firing since {}", alert.starts_at.as_deref().unwrap_or_default()),
         other => other.to_owned(),
     };
     let mut rows = vec![("alert", labels(alert.labels.iter())), ("state", state)];
+    if is_external {
+        return aligned(&rows.into_iter().map(|row| vec![row.0.to_owned(), escaped(&row.1)]).collect::<Vec<_>>());
+    }
     for ExplainedSilence { id, ends_at, created_by, comment } in &alert.silenced_by {
         rows.push(("silenced", format!("by {id} until {ends_at} ({created_by}: {comment})")));
     }
@@ -139,7 +150,7 @@ mod tests {
         for shown in [
             alerts(&[decode(&alert).unwrap()]),
             history(&decode::<Vec<_>>(&events).unwrap(), false),
-            explanation(&decode(&json!({"matched": 1, "alerts": [alert]})).unwrap()),
+            explanation(&decode(&json!({"matched": 1, "alerts": [alert]})).unwrap(), &CallerView::default()),
         ] {
             assert!(shown.contains("[2J") && !shown.contains(['\u{1b}', '\r']), "{shown}");
         }

@@ -21,14 +21,19 @@ impl Machine {
         let limit = super::cgroup::memory_limit_bytes(Path::new("/"));
         Machine {
             host_name: host_name.unwrap_or_else(|| "flotilla".to_owned()),
-            memory_bytes: limit.into_iter().chain(memory_total()).min().unwrap_or(MEMORY_BYTES_UNKNOWN),
+            memory_bytes: limit.into_iter().chain(meminfo_bytes("MemTotal:")).min().unwrap_or(MEMORY_BYTES_UNKNOWN),
         }
+    }
+
+    /// Returns the memory that other processes of the machine leave now, if the system reports it.
+    pub fn available_memory_bytes() -> Option<u64> {
+        meminfo_bytes("MemAvailable:")
     }
 }
 
-fn memory_total() -> Option<u64> {
+fn meminfo_bytes(field: &str) -> Option<u64> {
     let info = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let line = info.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let line = info.lines().find_map(|line| line.strip_prefix(field))?;
     line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()?.checked_mul(1024)
 }
 

@@ -14,6 +14,10 @@ pub struct Replacement {
     pub out_of_order_window_ms: Option<i64>,
     /// `--web.route-prefix`, with a slash only at its start, or empty.
     pub route_prefix: String,
+    /// The path of `--web.external-url`, in the same form.
+    pub external_path: String,
+    /// Each `--web.listen-address`. Empty if only the setting gives the address.
+    pub listen_addresses: Vec<Address>,
     /// What clients may change. `None` leaves that to access control, or to the decision to run without it.
     pub changes: Option<Changes>,
     /// The host name of the machine, for links.
@@ -22,14 +26,28 @@ pub struct Replacement {
     pub alert_restore: AlertRestore,
     /// `--storage.tsdb.retention.size`, or its equivalent in `prometheus.yml`.
     pub size_limit: Option<SizeLimit>,
-    /// `--web.config.file`, if its `basic_auth_users` decide on access.
-    pub users_file: Option<PathBuf>,
+    /// `--web.config.file`. A TLS setting that names this file stands for the file's own value.
+    pub web_file: Option<PathBuf>,
     /// `--web.enable-quit`, without which `/-/quit` does not exist.
     pub may_quit: bool,
     /// `--alertmanager.label-metrics`, with which notifications are counted as in Prometheus.
     pub labels_alertmanagers: bool,
     /// The default RPC address, if the node has no other and joins no cluster. It takes a free port while this one is in use.
     pub default_rpc_address: Option<Address>,
+    /// `--trial`.
+    pub trial: Option<Trial>,
+}
+
+/// A node that runs beside its Prometheus.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Trial {
+    /// The most that its samples may take.
+    pub disk_bytes: u64,
+}
+
+impl Trial {
+    /// The file that marks the data directory of a trial.
+    pub const MARK: &str = "trial";
 }
 
 /// The limit of the size of the stored samples.

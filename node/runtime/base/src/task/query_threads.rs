@@ -56,7 +56,8 @@ impl QueryThreads {
 fn pool(niceness: i32) -> Option<Runtime> {
     // Where the kernel refuses, queries are as important as all else.
     let lower_priority = move || {
-        let _ = sched::go_behind(niceness, LONG_SLICE);
+        let inherited = rustix::process::getpriority_process(None).unwrap_or(0);
+        let _ = sched::go_behind(niceness.max(inherited), LONG_SLICE);
     };
     Builder::new_current_thread().thread_name("query").on_thread_start(lower_priority).build().ok()
 }

@@ -113,7 +113,8 @@ impl Acceptor {
             };
         }
         let _place = self.handshakes.acquire().await.map_err(|_| Reason::Busy)?;
-        let acceptor = TlsAcceptor::from(Arc::clone(&self.files.current().server));
+        let material = self.files.for_handshake().await.ok_or(Reason::Certificate)?;
+        let acceptor = TlsAcceptor::from(Arc::clone(&material.server));
         let accepted = acceptor.accept(Rewound::new(first, stream)).await;
         accepted.map(|stream| MaybeTls::Tls(Box::new(stream))).map_err(|error| {
             tracing::debug!(door = self.files.door, %error, "handshake");

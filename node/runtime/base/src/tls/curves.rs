@@ -7,7 +7,9 @@ use p521::elliptic_curve::Generate;
 use p521::{PublicKey, SecretKey};
 use ring::digest;
 use rustls::crypto::{ActiveKeyExchange, CryptoProvider, SharedSecret, SupportedKxGroup, WebPkiSupportedAlgorithms};
-use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, PrivateKeyDer, SignatureVerificationAlgorithm, alg_id};
+use rustls::pki_types::{
+    AlgorithmIdentifier, InvalidSignature, PrivateKeyDer, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, alg_id,
+};
 use rustls::{Error, NamedGroup, PeerMisbehaved, SignatureAlgorithm, SignatureScheme, sign};
 use std::sync::{Arc, LazyLock};
 
@@ -56,7 +58,7 @@ pub fn client_provider() -> Arc<CryptoProvider> {
     Arc::new(provider)
 }
 
-/// Loads the private key of a client certificate. Returns `None` if it is malformed or of an unknown kind.
+/// Loads the private key of a certificate. Returns `None` if it is malformed or of an unknown kind.
 #[must_use]
 pub fn client_key(key: PrivateKeyDer<'static>) -> Option<Arc<dyn sign::SigningKey>> {
     let own = SecretKey::from_der(key.secret_der()).ok().map(|key| Arc::new(Key(key.into())) as Arc<dyn sign::SigningKey>);
@@ -164,6 +166,10 @@ impl sign::SigningKey for Key {
 
     fn algorithm(&self) -> SignatureAlgorithm {
         SignatureAlgorithm::ECDSA
+    }
+
+    fn public_key(&self) -> Option<SubjectPublicKeyInfoDer<'_>> {
+        Some(sign::public_key_to_spki(&alg_id::ECDSA_P521, self.0.verifying_key().to_sec1_point(false).as_bytes()))
     }
 }
 

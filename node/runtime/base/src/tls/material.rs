@@ -4,6 +4,7 @@ use super::identity::{CertificateId, IdentityError};
 use super::pem::{authorities, certificates, certified_key, root_store};
 use super::provider;
 use super::validity::{self, Fault, Validity};
+use super::web_file::WebFileSource;
 use crate::config::{ClientAuth, RpcTls, WebTls};
 use model::{StoreId, Timestamp};
 use rustls::client::Resumption;
@@ -80,6 +81,14 @@ pub enum TlsError {
     /// A node's own certificate is not one that other nodes would take.
     #[error("own certificate: {0}")]
     Identity(IdentityError),
+    /// The web configuration of Prometheus is invalid, or asks for something that is not supported.
+    #[error("--web.config.file {path}: {cause}")]
+    WebFile {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong.
+        cause: String,
+    },
     /// The settings name no file.
     #[error("{setting} names no file")]
     NoFile {
@@ -93,6 +102,8 @@ pub enum TlsError {
 pub enum Source {
     /// Files of the API's listener.
     Web(WebTls),
+    /// The same, as the web configuration of Prometheus names them.
+    WebFile(WebFileSource),
     /// Files of connections between nodes.
     Rpc {
         /// The files.
@@ -116,18 +127,19 @@ pub struct Material {
     /// The periods of the own certificate, its issuers, and the CA.
     pub(super) periods: Vec<Validity>,
     /// An extended key usage that the listener needs and the own certificate lacks.
-    missing_usage: Option<&'static str>,
+    pub(super) missing_usage: Option<&'static str>,
 }
 
 impl Source {
     /// All files that are read.
     #[must_use]
-    pub fn paths(&self) -> Vec<&Path> {
+    pub fn paths(&self) -> Vec<PathBuf> {
         let named = match self {
+            Self::WebFile(source) => return source.paths(),
             Self::Web(files) => [&files.cert_file, &files.key_file, &files.client_ca_file],
             Self::Rpc { files, .. } => [&files.cert_file, &files.key_file, &files.ca_file],
         };
-        named.into_iter().flatten().map(PathBuf::as_path).collect()
+        named.into_iter().flatten().cloned().collect()
     }
 
     /// Reads the files and checks that they fit together. Blocks.
@@ -137,6 +149,7 @@ impl Source {
     pub fn load(&self) -> Result<Material, TlsError> {
         match self {
             Self::Web(files) => web(files),
+            Self::WebFile(source) => source.load(),
             Self::Rpc { files, cluster } => rpc(files, cluster),
         }
     }
@@ -169,7 +182,7 @@ impl Own {
         let (chain, key) = certified_key(path, key_file.ok_or(TlsError::NoFile { setting: settings[1] })?)?;
         let leaf = validity::parse(&chain[0])?;
         let periods = validity::of_chain(&leaf, chain[1..].iter().filter_map(|der| validity::parse(der).ok()).collect());
-        let may_serve = leaf.extended_key_usage().ok().flatten().is_none_or(|usage| usage.value.server_auth || usage.value.any);
+        let may_serve = validity::may_serve(&leaf);
         Ok(Self { path: path.clone(), chain: chain.clone(), key, periods, may_serve })
     }
 
@@ -247,7 +260,7 @@ fn has_issued(ca: &CertificateDer<'_>, chain: &[CertificateDer<'_>]) -> bool {
 }
 
 /// A resumed session would let in whose certificate is over by now.
-fn without_resumption(server: &mut ServerConfig) {
+pub(super) fn without_resumption(server: &mut ServerConfig) {
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
 }

@@ -27,7 +27,7 @@ const KEY_TYPES: [(&str, &str); 9] = [
 ];
 
 /// Returns the text of a file without byte order marks. A bundle of concatenated files has one before each part.
-fn read(path: &Path) -> Result<String, TlsError> {
+pub(super) fn read(path: &Path) -> Result<String, TlsError> {
     let failed = |source| TlsError::Io { path: path.to_owned(), source };
     let size = std::fs::metadata(path).map_err(failed)?.len();
     if size > FILE_BYTES_MAX {
@@ -43,8 +43,13 @@ fn read(path: &Path) -> Result<String, TlsError> {
 /// # Errors
 /// The file cannot be read, or holds something else.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    parse_certificates(&read(path)?, path)
+}
+
+/// `path` is where the text comes from.
+pub(super) fn parse_certificates(text: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let wrong = || TlsError::Pem { path: path.to_owned(), expected: "certificate" };
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(read(path)?.as_bytes()).collect();
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     found.ok().filter(|found| !found.is_empty()).ok_or_else(wrong)
 }
 
@@ -53,7 +58,10 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsErro
 /// # Errors
 /// The file cannot be read, or holds none that is readable without a passphrase.
 pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
-    let text = read(path)?;
+    parse_private_key(&read(path)?, path)
+}
+
+pub(super) fn parse_private_key(text: &str, path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| match text.contains("ENCRYPTED") {
         true => TlsError::EncryptedKey { path: path.to_owned() },
         false => TlsError::Pem { path: path.to_owned(), expected: "private key" },
@@ -91,7 +99,7 @@ pub(super) fn root_store(certificates: &[CertificateDer<'_>]) -> Result<Arc<Root
     Ok(Arc::new(roots))
 }
 
-fn key_type(certificate: &[u8]) -> String {
+pub(super) fn key_type(certificate: &[u8]) -> String {
     let Ok((_, certificate)) = X509Certificate::from_der(certificate) else { return "unknown".to_owned() };
     let key = certificate.public_key();
     if let Ok(PublicKey::RSA(rsa)) = key.parsed() {

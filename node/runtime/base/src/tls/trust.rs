@@ -1,6 +1,6 @@
 //! Verifies servers by the certificates of a CA file.
 
-mod masked;
+pub(super) mod masked;
 
 use super::client_provider;
 use super::pem::root_store;

@@ -88,6 +88,11 @@ pub(super) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, TlsError> {
     X509Certificate::from_der(der).map(|(_, parsed)| parsed).map_err(|_| TlsError::Identity(IdentityError::Malformed))
 }
 
+/// Whether the extended key usage of a certificate allows a server.
+pub(super) fn may_serve(leaf: &X509Certificate<'_>) -> bool {
+    leaf.extended_key_usage().ok().flatten().is_none_or(|usage| usage.value.server_auth || usage.value.any)
+}
+
 /// Returns the periods of `leaf` and of its issuers among `others`. Of several issuers with one name, the last to expire counts.
 pub(super) fn of_chain(leaf: &X509Certificate<'_>, mut others: Vec<X509Certificate<'_>>) -> Vec<Validity> {
     let (mut periods, mut issuer) = (vec![Validity::of(Part::Leaf, leaf)], leaf.issuer().as_raw().to_vec());

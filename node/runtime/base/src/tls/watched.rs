@@ -58,6 +58,27 @@ impl Watched {
         Arc::clone(&self.current.read())
     }
 
+    /// Returns what a connection that begins now uses, or `None` if it is not known who may connect.
+    ///
+    /// As in Prometheus, an edit of a web configuration applies to the next connection, and an invalid one admits nobody. A certificate
+    /// that only waits for its key does not stop the previous pair.
+    pub(super) async fn for_handshake(self: &Arc<Self>) -> Option<Arc<Material>> {
+        if !matches!(self.source, Source::WebFile(_)) {
+            return Some(self.current());
+        }
+        let files = Arc::clone(self);
+        let reload = move || {
+            files.reload();
+            (!files.is_closed()).then(|| files.current())
+        };
+        crate::task::blocking(reload).await.ok()?
+    }
+
+    fn is_closed(&self) -> bool {
+        let seen = self.seen.lock();
+        matches!(self.source, Source::WebFile(_)) && self.refusal.lock().is_some() && seen.refused.get(..2) != seen.taken.get(..2)
+    }
+
     /// See [`super::NodeTls::set_store`].
     ///
     /// # Errors
@@ -79,12 +100,16 @@ impl Watched {
     #[must_use]
     pub fn report(&self) -> CertificateReport {
         let (door, material, now_ms) = (self.door, self.current(), validity::now_ms());
-        let refusal =
-            self.refusal.lock().as_ref().map(|error| format!("the new files are refused and the previous ones remain in use: {error}"));
+        let effect = self.effect_of_refusal();
+        let refusal = self.refusal.lock().as_ref().map(|error| format!("the new files are refused and {effect}: {error}"));
         let faults = material.faults(now_ms).into_iter().map(|fault| fault.to_string()).chain(refusal);
         let expiring = material.periods.iter().filter_map(|period| period.warning(now_ms));
         let of_listener = |text: String| format!("{door} listener: {text}");
         CertificateReport { faults: faults.map(of_listener).collect(), expiring: expiring.map(of_listener).collect() }
+    }
+
+    fn effect_of_refusal(&self) -> &'static str {
+        if self.is_closed() { "no new connection is accepted" } else { "the previous ones remain in use" }
     }
 
     fn publish(&self) {
@@ -110,8 +135,9 @@ impl Watched {
             }
             Err(error) if seen.refused != now => {
                 metrics::count_certificate_reload(self.door, false);
-                tracing::warn!(door = self.door, %error, "cannot reload the changed certificates; the previous ones remain in use");
                 seen.refused = now;
+                drop(seen);
+                tracing::warn!(door = self.door, %error, "cannot reload the changed certificates; {}", self.effect_of_refusal());
             }
             Err(_) => {}
         }
@@ -134,5 +160,5 @@ impl Watched {
 
 fn look(source: &Source) -> Vec<Look> {
     let of = |path: &Path| std::fs::metadata(path).ok().map(|file| (file.ino(), file.len(), file.mtime(), file.mtime_nsec()));
-    source.paths().into_iter().map(of).collect()
+    source.paths().iter().map(|path| of(path)).collect()
 }

@@ -139,12 +139,19 @@ impl Sent {
         if targets.is_empty() || node.local.is_paused() {
             return;
         }
+        // The alerts of `system` can go to the Alertmanagers of the operator's file, whose routes expect its external labels.
+        let owner = node.metadata.view().workspace(&node.local.config().scrape.workspace);
+        let of_operator = match owner.filter(|_| targets.iter().any(|target| matches!(target.route, Route::Operator { .. }))) {
+            Some(owner) => settings::of(&node.definitions, &owner).await.unwrap_or_else(|_| Arc::clone(&settings)),
+            None => Arc::clone(&settings),
+        };
         let resend_ms = millis(node.local.config().rules.resend_delay);
         let work = move || {
             let due = sent.take_due(&rules, slot.slot_ms, resend_ms);
             let valid_until_ms = sent.time_ms.saturating_add(validity_ms(slot, resend_ms));
             let encode_for = |target: &Arc<Alertmanager>| {
-                let encoded = due.iter().filter_map(|alert| encode(alert, valid_until_ms, &settings, target));
+                let settings = if matches!(target.route, Route::Operator { .. }) { &of_operator } else { &settings };
+                let encoded = due.iter().filter_map(|alert| encode(alert, valid_until_ms, settings, target));
                 let mut queue = Queue::default();
                 let dropped = queue.push(encoded);
                 (target.key(), queue, dropped)
@@ -277,7 +284,8 @@ async fn drain(node: Arc<RulesHandle>, leader: Arc<Leader>, key: Key) {
 /// With `--alertmanager.label-metrics`, each Alertmanager of `prometheus.yml` has its own counters, as the Prometheus mixin expects.
 /// Those of an Alertmanager that has gone are removed.
 fn count_request(node: &RulesHandle, workspace: &str, key: &Key, alerts: u64, has_failed: bool) {
-    let is_labelled = node.local.config().replacement.as_ref().is_some_and(|replacement| replacement.labels_alertmanagers);
+    let config = node.local.config();
+    let is_labelled = workspace == config.scrape.workspace && config.replacement.as_ref().is_some_and(|own| own.labels_alertmanagers);
     let discovered = node.definitions.watch_operator_alertmanagers(workspace).filter(|_| is_labelled);
     let Some(discovered) = discovered else { return metrics::count_notifications(workspace, None, alerts, has_failed) };
     let mut counted = node.counted_alertmanagers.lock();

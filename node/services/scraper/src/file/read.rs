@@ -65,6 +65,9 @@ pub(super) fn config(path: &Path, node: &NodeConfig, inputs: &mut Inputs) -> Res
     let config = Config::parse_with(&bytes, Author::Operator { directory: &directory }, global);
     let mut config = config.map_err(|error| FileError::new(path, error))?;
     config.expand_environment(|name| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned()));
+    if node.is_trial() {
+        config.remote_write = Some(Vec::new());
+    }
     if !node.prometheus_compat {
         let features = "without --prometheus-compat, the features native-histograms and extra-scrape-metrics have no effect";
         for note in config.needs_compat().into_iter().chain((native_histograms || extra_scrape_metrics).then_some(features)) {

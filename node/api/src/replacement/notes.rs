@@ -1,0 +1,32 @@
+//! What the status says of a node that has the command line or the `prometheus.yml` of a Prometheus.
+
+use crate::ApiHandle;
+use meta::MetaState;
+use model::WorkspaceId;
+
+/// What a trial does and does not do.
+pub const TRIAL: &str = "this is a trial: it scrapes every target a second time, and sends no alerts and no remote writes";
+const OWN_ALERTS: &str = "Flotilla's own alerts reach nobody; start with --self-metrics.external-alertmanagers to send them to the \
+    Alertmanagers of prometheus.yml";
+const READ_ONLY: &str = "this node refuses changes, also those of `flotilla ctl`; to make one, restart it with access control, or with \
+    --auth=off, which allows them to anyone";
+
+/// Returns the notes. `others` are the warnings and the other notes of the status.
+pub(crate) fn notes<'a>(node: &ApiHandle, meta: &MetaState, mut others: impl Iterator<Item = &'a String>) -> Vec<String> {
+    let config = node.cluster().config();
+    let is_read_only = config.replacement.as_ref().is_some_and(|replacement| replacement.changes.is_some());
+    let advises_a_change = is_read_only && others.any(|text| text.contains("ctl "));
+    let fixed = [config.is_trial().then_some(TRIAL), own_alerts(node, meta), advises_a_change.then_some(READ_ONLY)];
+    let report = node.replacement().report();
+    fixed.into_iter().flatten().map(str::to_owned).chain(report.trial_note.clone()).chain(report.size_note.clone()).collect()
+}
+
+/// Returns a warning if the operator's alerts go to external Alertmanagers, and the built-in ones go nowhere.
+#[must_use]
+pub fn own_alerts(node: &ApiHandle, meta: &MetaState) -> Option<&'static str> {
+    let config = node.cluster().config();
+    let has_external = |id| node.rule_definitions().watch_operator_alertmanagers(id).is_some_and(|found| !found.borrow().is_empty());
+    let system = &meta.workspaces.get(WorkspaceId::SYSTEM)?.service;
+    let is_routed = system.alert_manager.is_some() || system.rule_settings.is_some() || has_external(WorkspaceId::SYSTEM);
+    (!config.is_trial() && !system.rules.is_empty() && has_external(&config.scrape.workspace) && !is_routed).then_some(OWN_ALERTS)
+}

@@ -1,0 +1,41 @@
+//! A node whose alerts go to an external Alertmanager says only what is true of that.
+
+use super::status;
+use crate::support::scrape::{Peer, json_of, write};
+use crate::support::{Node, ctl, ctl_text, eventually, free_ports};
+
+#[test]
+fn silences_explanations_and_own_alerts_name_the_external_alertmanager() {
+    const WARNING: &str = "own alerts reach nobody";
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_ports(2);
+    let external = Peer::start();
+    let rules = |name: &str| format!("groups: [{{name: g, interval: 1s, rules: [{{alert: {name}, expr: vector(1)}}]}}]");
+    write(&dir, "a.rules", &rules("Paged"));
+    let alerting = format!("{{alertmanagers: [static_configs: [targets: ['127.0.0.1:{}']]]}}", external.port);
+    write(&dir, "prometheus.yml", &format!("{{global: {{external_labels: {{site: a}}}}, rule_files: [a.rules], alerting: {alerting}}}"));
+    let posted = |name: &str| external.posted.lock().unwrap().split("\"labels\"").find(|alert| alert.contains(name)).map(str::to_owned);
+
+    let mut node = Node::prometheus(dir.path(), port, &["--auth=off"]);
+    eventually("the alert pages", || posted("Paged"));
+    let silence = ["silence", "add", "Paged", "--comment=c"];
+    let refusal = ctl_text(&node.url, &silence).unwrap_err();
+    assert!(refusal.contains(&format!("(http://127.0.0.1:{})", external.port)) && refusal.contains("--built-in"), "{refusal}");
+    assert_eq!(ctl_text(&node.url, &["silence"]).unwrap().trim(), "no silences");
+    ctl(&node.url, &[&silence[..], &["--built-in"]].concat()).unwrap();
+    let explanation = ctl_text(&node.url, &["alerts", "explain", "Paged"]).unwrap();
+    assert!(
+        explanation.contains("go to an external") && !explanation.contains("nothing") && !explanation.contains("silenced"),
+        "{explanation}"
+    );
+    ctl(&node.url, &["rules", "load", "--workspace=system", write(&dir, "own.yml", &rules("Own")).to_str().unwrap()]).unwrap();
+    eventually("the own alert fires", || json_of(port, "/workspaces/system/api/v1/alerts").to_string().contains("Own").then_some(()));
+    assert!(status(&node).contains(WARNING) && posted("Own").is_none());
+    node.stop();
+
+    let node = Node::prometheus(dir.path(), port, &["--self-metrics.external-alertmanagers"]);
+    assert!(eventually("the own alert pages", || posted("Own")).contains(r#""site":"a""#));
+    assert!(!status(&node).contains(WARNING));
+    let actions = json_of(port, "/access/caller")["data"]["actions"].to_string();
+    assert!(actions.contains("aps:QueryMetrics") && !actions.contains("CreateBackup") && !actions.contains("RemoteWrite"), "{actions}");
+}
