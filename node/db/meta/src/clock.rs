@@ -10,6 +10,13 @@ use serde::{Deserialize, Serialize};
 pub const JUMP_MS: i64 = 3_600_000;
 /// How long the cluster must run at a new time before the jump counts as confirmed.
 pub const PROBATION_MS: i64 = 24 * 3_600_000;
+/// A forward jump of up to a long weekend is most likely downtime, and can cost only so much of the oldest data.
+const SHORT_JUMP_MS_MAX: i64 = 4 * 24 * 3_600_000;
+/// The probation of such a jump is an hour for each of its days.
+const SHORT_JUMP_DIVISOR: i64 = 24;
+/// A further jump forward does not restart the probation if it adds at most this part to the provisional one. The probation of a host
+/// that is off every night would otherwise never end.
+const ADDED_JUMP_DIVISOR: i64 = 4;
 /// A recorded time that is further ahead of cluster time is stepped back. A smaller lead is waited out.
 pub const LEAD_MS_MAX: i64 = 60_000;
 /// 2025-01-01, before the first release. A clock that shows an earlier time is wrong.
@@ -26,7 +33,7 @@ pub struct ClockState {
     /// A jump back to this time or a later one needs no confirmation. It trails the time at which the cluster last completed
     /// [`PROBATION_MS`] of running time, so a wrong time that was accepted recently can be left again.
     pub floor_ms: Timestamp,
-    /// The running time since the last jump, or since `floor_ms` last rose.
+    /// The running time since the probation began, or since `floor_ms` last rose.
     pub running_ms: i64,
 }
 
@@ -43,17 +50,24 @@ impl ClockState {
         self.now_ms.saturating_sub(self.safe_ms)
     }
 
+    /// How much longer the cluster must run before the provisional jump counts as confirmed.
+    #[must_use]
+    pub const fn probation_left_ms(self) -> i64 {
+        let is_short = 0 < self.jump_ms() && self.jump_ms() <= SHORT_JUMP_MS_MAX;
+        (if is_short { self.jump_ms() / SHORT_JUMP_DIVISOR } else { PROBATION_MS }).saturating_sub(self.running_ms)
+    }
+
     /// Returns the state after a reading of `now_ms`, for which the cluster has run for at least `elapsed_ms` since the last one.
     #[must_use]
     pub fn advance(self, now_ms: Timestamp, elapsed_ms: i64) -> Self {
         let safe_ms = self.safe_ms.saturating_add(elapsed_ms);
-        let is_continuous = is_near(now_ms, self.now_ms.saturating_add(elapsed_ms));
+        let step_ms = now_ms.saturating_sub(self.now_ms.saturating_add(elapsed_ms));
+        let is_continuous = is_near(step_ms, 0) || (0..=self.jump_ms() / ADDED_JUMP_DIVISOR).contains(&step_ms);
         let running_ms = if is_continuous { self.running_ms.saturating_add(elapsed_ms) } else { 0 };
         let next = Self { now_ms, safe_ms, running_ms, ..self };
-        let is_proven = running_ms >= PROBATION_MS;
         if !is_near(now_ms, safe_ms) && !(self.floor_ms..safe_ms).contains(&now_ms) {
-            next.confirmed().filter(|_| is_proven).unwrap_or(next)
-        } else if is_proven {
+            next.confirmed().filter(|_| next.probation_left_ms() <= 0).unwrap_or(next)
+        } else if running_ms >= PROBATION_MS {
             Self { floor_ms: now_ms.saturating_sub(PROBATION_MS).max(EARLIEST_MS), ..Self::new(now_ms) }
         } else {
             Self { safe_ms: now_ms, ..next }
@@ -123,6 +137,39 @@ mod tests {
         let proven = run(restarted, 1);
         assert!(proven.trusts(proven.now_ms));
         assert_eq!(proven.safe_at(proven.now_ms), proven.now_ms);
+    }
+
+    #[test]
+    fn c5_a_night_is_provisional_for_an_hour_for_each_day_of_it_and_a_longer_jump_for_a_day() {
+        for (jump_hours, minutes) in [(2, 5), (14, 35), (62, 155), (96, 240), (97, 1440)] {
+            let jumped = established().advance(T0 + jump_hours * HOUR, 0);
+            let after = |minutes: i64| jumped.advance(jumped.now_ms + minutes * 60_000, minutes * 60_000).jump_ms();
+            assert_eq!([after(minutes - 1), after(minutes)], [jump_hours * HOUR, 0], "{jump_hours} h");
+        }
+    }
+
+    proptest::proptest! {
+        /// The host runs for some hours and is off for some, again and again. In the end, its clock starts a year ahead.
+        #[test]
+        fn c5_every_probation_ends_and_none_shortens_that_of_a_clock_that_is_a_year_ahead(
+            first_off_hours in 0i64..2000,
+            off_hours in 2i64..400,
+            on_hours in 1i64..20,
+            periods in 1usize..100,
+        ) {
+            let mut clock = established().advance(T0 + first_off_hours * HOUR, 0);
+            let mut provisional_hours = 0;
+            for _ in 0..periods {
+                clock = clock.advance(clock.now_ms + off_hours * HOUR, 0);
+                for _ in 0..on_hours {
+                    clock = run(clock, 1);
+                    provisional_hours = if clock.jump_ms() == 0 { 0 } else { provisional_hours + 1 };
+                    proptest::prop_assert!(provisional_hours < 24 + 4 * on_hours, "{clock:?}");
+                }
+            }
+            let wrong = run(clock.advance(clock.now_ms + YEAR, 0), 23);
+            proptest::prop_assert_eq!(wrong.safe_at(wrong.now_ms), clock.safe_ms + 23 * HOUR);
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ use cluster::ClusterHandle;
 use cluster::meta_client::{MetaError, newest, propose};
 use cluster::time::NoTime;
 use futures::future::BoxFuture;
-use meta::clock::{ClockState, LEAD_MS_MAX, PROBATION_MS};
+use meta::clock::{ClockState, LEAD_MS_MAX};
 use meta::{LEVEL_CLOCK, MetaCommand, MetaResponse};
 use model::Timestamp;
 use model::time::format_time;
@@ -149,8 +149,9 @@ pub fn warning(node: &ClusterHandle) -> Option<String> {
     let (from, to) = (format_time(clock.safe_ms / 1000 * 1000), format_time(clock.now_ms / 1000 * 1000));
     let end = match clock.confirmed() {
         Some(_) => {
-            let hours = (PROBATION_MS - clock.running_ms).unsigned_abs().div_ceil(3_600_000);
-            format!(", the cluster has run for another {hours}h, or `flotilla ctl confirm-time` is run")
+            let minutes = clock.probation_left_ms().unsigned_abs().div_ceil(60_000);
+            let left = if minutes < 60 { format!("{minutes}m") } else { format!("{}h", minutes.div_ceil(60)) };
+            format!(", the cluster has run for another {left}, or `flotilla ctl confirm-time` is run")
         }
         None => String::new(),
     };

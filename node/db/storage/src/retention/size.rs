@@ -94,9 +94,10 @@ pub async fn enforce(node: &StorageHandle, workspace: &str, limit_bytes: u64) ->
     } else if meta.level < LEVEL_SIZE_RETENTION {
         return Err(SizeRetentionError::OldLevel);
     }
-    let safe_ms = node.cluster().meta().safe_ms(node.cluster().time().now()?);
+    // The size decides what is dropped, so a provisional time is good enough. A wrong one only ends the protection of the last hours.
+    let now_ms = node.cluster().time().now()?;
     let shards = shards(node, workspace);
-    let is_old = |oldest_ms: Timestamp| oldest_ms - oldest_ms.rem_euclid(DAY_MS) + DAY_MS + PROTECTED_MS <= safe_ms;
+    let is_old = |oldest_ms: Timestamp| oldest_ms - oldest_ms.rem_euclid(DAY_MS) + DAY_MS + PROTECTED_MS <= now_ms;
     if StoredSize::of(node, workspace).bytes() <= limit_bytes
         || !shards.iter().filter_map(|local| local.shard.oldest_sample_ms()).any(is_old)
     {
@@ -106,9 +107,9 @@ pub async fn enforce(node: &StorageHandle, workspace: &str, limit_bytes: u64) ->
     for local in &shards {
         keeper::checkpoint(local).await;
     }
-    let Some(cutoff_ms) = StoredSize::of(node, workspace).cutoff_ms(limit_bytes, safe_ms) else { return Ok(None) };
+    let Some(cutoff_ms) = StoredSize::of(node, workspace).cutoff_ms(limit_bytes, now_ms) else { return Ok(None) };
     for local in &shards {
-        local.group.propose(tsdb::entry::drop_day_early(safe_ms, cutoff_ms), None).await?;
+        local.group.propose(tsdb::entry::drop_day_early(now_ms, cutoff_ms), None).await?;
     }
     Ok(Some(cutoff_ms))
 }
