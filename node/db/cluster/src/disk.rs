@@ -6,6 +6,18 @@ use model::{ShardId, StoreId};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+/// So many free inodes count as much as the reserve. A flush or a compaction of all replicas creates far fewer files.
+const RESERVE_INODES: u64 = 256;
+/// From so many free inodes on, only the bytes count.
+const AMPLE_INODES: u64 = 8 * RESERVE_INODES;
+
+/// Returns the free space that the node can use. A lack of inodes lowers it, and so has all effects of a full disk.
+#[must_use]
+pub fn usable_bytes(free_bytes: u64, free_inodes: Option<u64>, reserve_bytes: u64) -> u64 {
+    let scarce = free_inodes.filter(|inodes| *inodes < AMPLE_INODES && reserve_bytes > 0);
+    scarce.map_or(free_bytes, |inodes| free_bytes.min(reserve_bytes.saturating_mul(inodes) / RESERVE_INODES))
+}
+
 /// The free space of the data disk.
 #[derive(Debug)]
 pub struct DiskState {
@@ -75,5 +87,25 @@ impl ClusterHandle {
     pub fn disk(&self) -> Option<DiskReport> {
         let disk = DiskReport { free_bytes: self.disk_state().free_bytes(), reserve_bytes: self.config().storage.min_free_bytes };
         Some(disk).filter(|disk| disk.reserve_bytes > 0 && disk.free_bytes != u64::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn c12_a_disk_is_full_exactly_if_it_lacks_bytes_or_inodes() {
+        for reserve_bytes in [1 << 20, 1 << 30] {
+            for free_bytes in [0, reserve_bytes - 1, reserve_bytes, 1 << 40] {
+                for inodes in 0..3000 {
+                    let usable = usable_bytes(free_bytes, Some(inodes), reserve_bytes);
+                    assert_eq!(usable < reserve_bytes, free_bytes < reserve_bytes || inodes < 256);
+                    assert!(usable == free_bytes || (usable < free_bytes && inodes < 2048));
+                }
+                assert_eq!(usable_bytes(free_bytes, None, reserve_bytes), free_bytes);
+                assert_eq!(usable_bytes(free_bytes, Some(0), 0), free_bytes, "no reserve, no limit");
+            }
+        }
     }
 }

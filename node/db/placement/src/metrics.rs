@@ -25,7 +25,7 @@ pub fn describe() {
         LEADER_TRANSFERS,
         "Attempts to transfer leadership, by outcome: `taken`, `not_taken` (this node still leads) or `refused`."
     );
-    describe_gauge!(DISK_FREE, "Free space on the data disk in bytes.");
+    describe_gauge!(DISK_FREE, "Free space on the data disk in bytes. It is lower if inodes are short.");
     describe_gauge!(DISK_FULL, "1 while the node rejects writes because free space is below `--storage.min-free`.");
     describe_counter!(CHANGE_STEPS, "Steps of replica and shard map changes that this node executed, by step and outcome.");
 }

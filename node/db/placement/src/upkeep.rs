@@ -136,16 +136,23 @@ pub fn disk(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
             let data = node.cluster().config().node.data.clone();
             // A file system may take its time to answer, a slow or remote one most of all.
             let stat = task::blocking(move || rustix::fs::statvfs(&data)).await;
-            let free = stat.ok().and_then(Result::ok).map_or(u64::MAX, |s| s.f_bavail.saturating_mul(s.f_frsize));
-            let reserve = node.cluster().config().storage.min_free_bytes;
-            if free != u64::MAX {
-                metrics::set_disk(free, free < reserve);
-            }
-            if node.cluster().disk_state().record(free, reserve) {
-                if node.cluster().disk_state().is_full() {
-                    tracing::error!(free_bytes = free, min_free_bytes = reserve, "too little free disk space: writes are refused");
+            let reserve_bytes = node.cluster().config().storage.min_free_bytes;
+            let Ok(Ok(volume)) = stat else {
+                node.cluster().disk_state().record(u64::MAX, reserve_bytes);
+                continue;
+            };
+            let free_bytes = volume.f_bavail.saturating_mul(volume.f_frsize);
+            // A file system that makes inodes as it needs them reports none at all.
+            let free_inodes = (volume.f_files > 0).then_some(volume.f_favail);
+            let usable_bytes = cluster::disk::usable_bytes(free_bytes, free_inodes, reserve_bytes);
+            metrics::set_disk(usable_bytes, usable_bytes < reserve_bytes);
+            if node.cluster().disk_state().record(usable_bytes, reserve_bytes) {
+                if !node.cluster().disk_state().is_full() {
+                    tracing::info!(free_bytes, "enough disk space is free again: writes are accepted");
+                } else if free_bytes < reserve_bytes {
+                    tracing::error!(free_bytes, min_free_bytes = reserve_bytes, "too little free disk space: writes are refused");
                 } else {
-                    tracing::info!(free_bytes = free, "enough disk space is free again: writes are accepted");
+                    tracing::error!(free_inodes, "too few free inodes: writes are refused");
                 }
             }
         }
