@@ -43,9 +43,10 @@ RUN scripts/cargo-skeleton /skeleton
 
 FROM toolchain AS build
 COPY .cargo/config.toml .cargo/
-COPY scripts/conda-env scripts/install scripts/nodejs scripts/packages scripts/python-env scripts/rocksdb scripts/rocksdb-cxx \
-     scripts/rustc-per-checkout scripts/
-# On x86-64, this points cargo at the prebuilt RocksDB that the tests use, unless ROCKSDB_COMPILE is 1.
+COPY scripts/build-jobs scripts/conda-env scripts/install scripts/nodejs scripts/packages scripts/python-env scripts/rocksdb \
+     scripts/rocksdb-cxx scripts/rustc-per-checkout scripts/
+# This limits the jobs to the memory. On x86-64, it also points cargo at the prebuilt RocksDB that the tests use,
+# unless ROCKSDB_COMPILE is 1.
 ARG ROCKSDB_COMPILE
 RUN scripts/install --no-fallback
 COPY --from=skeleton /skeleton .

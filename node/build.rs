@@ -19,6 +19,8 @@ const UI_SOURCES: &[&str] = &[
     "docs/operate/runbooks.md",
 ];
 
+const UI_REMEDY: &str = "set UI_ASSETS= to build without the UI, or UI_ASSETS=DIR to embed a finished build";
+
 fn main() -> io::Result<()> {
     let mut out = io::stdout().lock();
     record_commit(&mut out)?;
@@ -63,9 +65,16 @@ fn embed_ui(out: &mut impl Write) -> io::Result<()> {
             }
             match build_ui(&output) {
                 Ok(directory) => Some(directory),
-                Err(error) if std::env::var_os("UI_REQUIRED").is_some() => return Err(error),
+                Err(error) if std::env::var_os("UI_REQUIRED").is_some() => {
+                    writeln!(out, "cargo::error=cannot build the web UI: {error}")?;
+                    writeln!(out, "cargo::error=its build needs npm's registry; {UI_REMEDY}")?;
+                    None
+                }
                 Err(error) => {
-                    writeln!(out, "cargo:warning=building without the web UI, which needs npm and Node.js 18 or later: {error}")?;
+                    writeln!(
+                        out,
+                        "cargo:warning=building without the web UI, which needs npm, its registry and Node.js 18 or later: {error}"
+                    )?;
                     None
                 }
             }
