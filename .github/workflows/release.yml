@@ -1,4 +1,4 @@
-# This workflow has not run on GitHub yet, and nothing has been built for arm64. `make lint` checks it with actionlint.
+# This workflow has not run on GitHub yet. `make lint` checks it with actionlint.
 #
 # A tag vVERSION publishes a tarball, a Debian package and an image for x86-64 and arm64, the Helm chart, and their checksums.
 name: Release
