@@ -1,6 +1,5 @@
 //! Installs and configures jemalloc.
 
-use std::num::NonZero;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
@@ -25,7 +24,7 @@ pub(crate) fn restart_with_options() -> std::io::Result<()> {
         return Ok(());
     }
     // One arena per processor instead of four, because free memory in one arena cannot serve another.
-    let arenas = std::thread::available_parallelism().map_or(1, NonZero::get).max(2);
+    let arenas = base::compute::cores().max(2);
     // Without `cache_oblivious`, a large block gets no extra page.
     let options = format!(
         "narenas:{arenas},tcache_max:{THREAD_CACHED_BYTES_MAX},cache_oblivious:false,prof:true,lg_prof_sample:{HEAP_SAMPLE_BYTES_LOG2}"

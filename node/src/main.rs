@@ -65,6 +65,8 @@ fn recover_data(args: &CtlArgs, command: &ctl::RecoverArgs, data: &Path) -> Resu
 }
 
 fn serve(args: &ServeArgs, replacement: Option<Replacement>, warnings: Vec<String>) -> ExitCode {
+    // The setting outlasts the restart, so it also applies to what the allocator maps first.
+    base::compute::disable_huge_pages();
     let unchanged = allocator::restart_with_options().err();
     let (mut config, mut effective) = match Config::load(&args.flags, &args.file) {
         Ok(loaded) => loaded,
@@ -95,6 +97,7 @@ fn run(args: &ServeArgs, config: Config, warnings: &[String], unchanged: Option<
     if let Some(error) = unchanged {
         tracing::warn!(%error, "cannot set the allocator's options");
     }
+    task::check_priorities();
     if config.is_trial() {
         prometheus::trial::give_way(&config);
     }
@@ -102,7 +105,7 @@ fn run(args: &ServeArgs, config: Config, warnings: &[String], unchanged: Option<
     base::ticks::align();
     allocator::return_freed_memory();
     let stop_on = if args.supervisor_pid.is_some() { StopOn::Terminate } else { StopOn::InterruptOrTerminate };
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
+    let runtime = match runtime() {
         Ok(runtime) => runtime,
         Err(error) => return fail(1, &error),
     };
@@ -111,6 +114,14 @@ fn run(args: &ServeArgs, config: Config, warnings: &[String], unchanged: Option<
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(1, &error),
     }
+}
+
+fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
+        builder.worker_threads(base::compute::cores());
+    }
+    builder.enable_all().build()
 }
 
 fn say(line: std::fmt::Arguments<'_>) -> ExitCode {

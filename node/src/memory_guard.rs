@@ -15,7 +15,7 @@ const PAUSE_MS_MAX: u64 = 1000;
 /// Measures until it is dropped. Does nothing on a system without `/proc`.
 pub(crate) async fn run(ingest: Arc<IngestHandle>) {
     let memory = ingest.storage().query_memory();
-    let limit_bytes = limit_bytes();
+    let limit_bytes = Machine::read().memory_bytes;
     let full_bytes = limit_bytes - limit_bytes / MARGIN_DIVISOR;
     let mut was_full = false;
     while let Some(used_bytes) = std::fs::read_to_string("/proc/self/status").ok().and_then(|status| anonymous_bytes(&status)) {
@@ -34,13 +34,6 @@ pub(crate) async fn run(ingest: Arc<IngestHandle>) {
     }
     memory.set_node_full(false);
     ingest.free_memory_bytes().send_replace(u64::MAX);
-}
-
-/// Returns the memory of the machine or the container, or the limit of `ulimit -m` if that is lower. The kernel does not enforce the latter.
-pub(crate) fn limit_bytes() -> u64 {
-    let limits = std::fs::read_to_string("/proc/self/limits").unwrap_or_default();
-    let resident = limits.lines().find_map(|line| line.strip_prefix("Max resident set")?.split_whitespace().next()?.parse().ok());
-    Machine::read().memory_bytes.min(resident.unwrap_or(u64::MAX))
 }
 
 /// Returns the resident memory that the kernel cannot reclaim.

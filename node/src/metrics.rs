@@ -21,7 +21,7 @@ pub fn install() -> Option<Exposition> {
     metrics::set_global_recorder(exposition.clone()).ok()?;
     describe();
     gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION"), "revision" => crate::BUILD.revision, "application" => "flotilla").set(1.0);
-    gauge!(MEMORY_LIMIT).set(crate::memory_guard::limit_bytes() as f64);
+    gauge!(MEMORY_LIMIT).set(base::config::Machine::read().memory_bytes as f64);
     Some(exposition)
 }
 

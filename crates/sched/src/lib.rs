@@ -1,6 +1,7 @@
 //! How Linux schedules the calling thread, as far as no other crate offers it without `unsafe`.
 
 use std::io;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 /// Makes the calling thread one that others go before.
@@ -13,7 +14,36 @@ use std::time::Duration;
 /// # Errors
 /// The kernel refuses, as where a sandbox forbids the call; nothing has changed then.
 pub fn go_behind(niceness: i32, slice: Duration) -> io::Result<()> {
-    set(&attributes(niceness, slice))
+    if is_allowed() { set(&attributes(niceness, slice)) } else { Err(io::ErrorKind::PermissionDenied.into()) }
+}
+
+/// Whether no system call filter forbids [`go_behind`].
+///
+/// A filter may kill the caller, and a process cannot read its own. Under a filter, the first call therefore forks a child that tries.
+/// Make that call early, while the process is small.
+#[must_use]
+pub fn is_allowed() -> bool {
+    static IS_ALLOWED: LazyLock<bool> = LazyLock::new(|| {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        status.lines().any(|line| line.strip_prefix("Seccomp:").is_some_and(|mode| mode.trim() == "0")) || succeeds_in_child()
+    });
+    *IS_ALLOWED
+}
+
+#[allow(unsafe_code, reason = "the standard library forks only to run a program")]
+fn succeeds_in_child() -> bool {
+    let lowest = attributes(19, Duration::ZERO);
+    let mut status = 0;
+    // SAFETY: the child makes only system calls, and neither allocates nor takes a lock. `status` outlives `waitpid`.
+    unsafe {
+        let child = libc::fork();
+        if child == 0 {
+            // A child that the filter kills leaves no core dump.
+            libc::prctl(libc::PR_SET_DUMPABLE, 0);
+            libc::_exit(i32::from(set(&lowest).is_err()));
+        }
+        child > 0 && libc::waitpid(child, &raw mut status, 0) == child && status == 0
+    }
 }
 
 /// How long the calling thread has been ready to run and has had no core, since it began: the second number of its `schedstat`.
@@ -52,6 +82,13 @@ fn set(attributes: &libc::sched_attr) -> io::Result<()> {
 mod tests {
     use super::*;
     use rustix::process::getpriority_process;
+
+    #[test]
+    fn the_probe_succeeds_without_a_filter_and_leaves_the_priority_alone() {
+        let before = getpriority_process(None).ok();
+        assert!(succeeds_in_child());
+        assert_eq!(getpriority_process(None).ok(), before);
+    }
 
     #[test]
     fn a_thread_goes_behind_alone_and_keeps_what_it_had_where_the_kernel_refuses() {

@@ -78,6 +78,8 @@ pub enum UpError {
 /// The arguments or the configuration cannot be used, or the system refuses.
 pub fn run(args: &UpArgs) -> Result<ExitCode, UpError> {
     let mut nodes = plan(args)?;
+    // The nodes inherit the limit, and derive their budgets and threads from it.
+    plan::node_memory_bytes(args)?.map(base::config::Machine::limit_memory).transpose()?;
     let config = plan::first_config(args)?;
     let uploads = Uploads::read(args, &config)?;
     let warnings = scraper::file::check(&config)?;

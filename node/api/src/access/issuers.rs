@@ -7,8 +7,8 @@
 use crate::ApiHandle;
 use auth::sts::{Issuer, Issuers, KeysError, PublicKeys};
 use axum::http::{Method, StatusCode};
-use base::client::{ClientError, Credentials, HttpClient, Trust};
-use base::config::{IssuerConfig, KeySource};
+use base::client::{ClientError, Credentials, HttpClient, ServiceRoute};
+use base::config::{IssuerConfig, KeySource, ProxyConfig};
 use base::task;
 use futures::future::BoxFuture;
 use model::backoff::Backoff;
@@ -65,6 +65,7 @@ type Look = Option<(SystemTime, u64)>;
 #[derive(Debug, Default)]
 pub struct TrustedIssuers {
     sources: Vec<Source>,
+    proxy: Option<ProxyConfig>,
     current: RwLock<Arc<Issuers>>,
 }
 
@@ -106,7 +107,7 @@ pub(super) enum Renewal {
 impl TrustedIssuers {
     /// Takes what is configured; keys in files are read. Blocks.
     #[must_use]
-    pub fn new(configured: &[IssuerConfig]) -> Self {
+    pub fn new(configured: &[IssuerConfig], proxy: Option<ProxyConfig>) -> Self {
         let source = |config: &IssuerConfig| {
             let mut state = State::default();
             if let KeySource::File(path) = &config.keys {
@@ -116,7 +117,7 @@ impl TrustedIssuers {
             }
             Source { config: config.clone(), state: Mutex::new(state) }
         };
-        let mut this = Self { sources: configured.iter().map(source).collect(), current: RwLock::default() };
+        let mut this = Self { sources: configured.iter().map(source).collect(), proxy, current: RwLock::default() };
         let known = this.sources.iter_mut().map(|source| issuer(&source.config, source.state.get_mut().keys.clone()));
         this.current = RwLock::new(Arc::new(Issuers::new(known.collect::<Vec<_>>())));
         this
@@ -165,7 +166,8 @@ impl TrustedIssuers {
                 }
                 // The fetch counts as failed if its request is cancelled.
                 (state.asked, state.failures) = (Some(Instant::now()), state.failures.saturating_add(1));
-                let fetched = fetch(url, ca_file.clone(), token_file.clone()).await;
+                let route = ServiceRoute { ca_file: ca_file.clone(), proxy: self.proxy.clone() };
+                let fetched = fetch(url, route, token_file.clone()).await;
                 state.asked = Some(Instant::now());
                 fetched
             }
@@ -235,8 +237,8 @@ struct Named {
 }
 
 /// Asks an issuer where its keys are, and for them.
-async fn fetch(issuer: &str, ca_file: Option<PathBuf>, token_file: Option<PathBuf>) -> Result<PublicKeys, KeysUnavailable> {
-    let (client, credentials) = client_of(ca_file, token_file).await?;
+async fn fetch(issuer: &str, route: ServiceRoute, token_file: Option<PathBuf>) -> Result<PublicKeys, KeysUnavailable> {
+    let (client, credentials) = client_of(route, token_file).await?;
     let described: Description = discover(&client, issuer, &credentials).await?;
     if issuer.starts_with("https://") && !described.jwks_uri.starts_with("https://") {
         return Err(KeysUnavailable::InTheClear(described.jwks_uri));
@@ -245,11 +247,11 @@ async fn fetch(issuer: &str, ca_file: Option<PathBuf>, token_file: Option<PathBu
 }
 
 /// Returns a client for an issuer, and the credentials for its public documents.
-pub(super) async fn client_of(ca_file: Option<PathBuf>, token_file: Option<PathBuf>) -> Result<(HttpClient, Credentials), KeysUnavailable> {
+pub(super) async fn client_of(route: ServiceRoute, token_file: Option<PathBuf>) -> Result<(HttpClient, Credentials), KeysUnavailable> {
     // Both files may be replaced at any time.
     let prepared = task::blocking(move || {
         let token = token_file.map(|path| text_of(&path)).transpose()?;
-        let client = HttpClient::new(&Trust { ca_file, certificate: None }, TIMEOUT, ANSWER_BYTES_MAX)?;
+        let client = route.client(TIMEOUT, ANSWER_BYTES_MAX)?;
         Ok::<_, KeysUnavailable>((client, token.map_or(Credentials::None, |token| Credentials::Bearer(token.trim().to_owned()))))
     });
     prepared.await.map_err(|_| KeysUnavailable::Stopping)?

@@ -5,7 +5,6 @@ use super::reserve::free_bytes;
 use base::config::settings::{self as s, Setting};
 use base::config::{Address, Config, Machine, Trial};
 use base::data_directory::size_bytes;
-use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimit};
 use std::path::Path;
 
 pub(super) const FLAG: &str = "trial";
@@ -56,9 +55,7 @@ pub(super) fn plan(port: &str, taken: &[Address], data: &Path, is_given: impl Fn
 pub fn give_way(config: &Config) {
     // The budgets are 13/16 of the memory for which their defaults are computed. The node enforces this limit itself.
     let limit_bytes = config.storage.memory_bytes.saturating_add(config.query.memory_bytes) / 13 * 16;
-    let before = getrlimit(Resource::Rss);
-    let limited = setrlimit(Resource::Rss, Rlimit { current: Some(limit_bytes.min(before.current.unwrap_or(u64::MAX))), ..before });
-    let lowered = limited.and_then(|()| setpriority_process(None, 19)).map_err(std::io::Error::from);
+    let lowered = Machine::limit_memory(limit_bytes).and(base::task::take_lowest_priority());
     if let Err(error) = std::fs::write("/proc/self/oom_score_adj", "1000").and(lowered) {
         tracing::warn!(%error, "the trial cannot lower its priority, so it competes with Prometheus");
     }

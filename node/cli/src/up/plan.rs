@@ -5,10 +5,12 @@ use std::path::{Path, PathBuf};
 use crate::args::UpArgs;
 use crate::probe::Secure;
 use base::config::settings::{self, Setting};
-use base::config::{Address, Config, ConfigError, Fact, FileArgs, Flags, Origin, Problem};
+use base::config::{Address, Config, ConfigError, Fact, FileArgs, Flags, Machine, Origin, Problem};
 
 /// The host of a local cluster.
 const HOST: &str = "127.0.0.1";
+/// With less, the smallest budgets do not fit.
+const NODE_MEMORY_BYTES_MIN: u64 = 256 << 20;
 
 /// Settings that are different on each node or follow from their number.
 const SET_BY_UP: &[&Setting] = &[
@@ -84,6 +86,14 @@ pub(super) fn plan(args: &UpArgs) -> Result<Vec<Node>, PlanError> {
 /// Returns the configuration that the first node reads.
 pub(super) fn first_config(args: &UpArgs) -> Result<Config, PlanError> {
     Ok(Config::load(&lay_out(args, 1).1, &args.file)?.0)
+}
+
+/// Returns the memory of each node if they have to share the machine's, which they do unless a budget is configured.
+pub(super) fn node_memory_bytes(args: &UpArgs) -> Result<Option<u64>, PlanError> {
+    let effective = Config::load(&lay_out(args, 1).1, &args.file)?.1;
+    let is_shared = effective.is_default(&settings::STORAGE_MEMORY) && effective.is_default(&settings::QUERY_MEMORY);
+    let machine_bytes = Machine::read().memory_bytes;
+    Ok(is_shared.then(|| (machine_bytes / u64::from(args.nodes)).max(NODE_MEMORY_BYTES_MIN).min(machine_bytes)))
 }
 
 fn flags_set_by_up(args: &UpArgs) -> Vec<Problem> {

@@ -102,6 +102,7 @@ fn raft_config<H: Host>(config: &Config, host: &H, shares: &Shares, seal: Seal, 
         election_max: config.cluster.heartbeat * 4,
         fatal: host.fatal(),
         tap: host.tap(),
+        apply_threads: base::compute::cores(),
         hibernate_after: config.cluster.hibernate_after,
         ..RaftConfig::default()
     }

@@ -1,5 +1,9 @@
 //! Asks HTTP and HTTPS servers, as `flotilla ctl` does.
 
+mod service;
+
+pub use service::ServiceRoute;
+
 use crate::tls::TlsError;
 use crate::tls::pem::{certificates, certified_key};
 use crate::tls::{provider, trust};
@@ -125,7 +129,7 @@ impl Credentials {
 
 /// Starts every client for servers that the operator names. Those for targets and for tenants are in the crate `egress`.
 ///
-/// Requests carry credentials and keys, so they go neither through a proxy nor to the target of a redirect.
+/// Requests carry credentials and keys, so they go neither through the environment's proxy nor to the target of a redirect.
 pub fn builder(tls: ClientConfig) -> reqwest::ClientBuilder {
     reqwest::Client::builder().tls_backend_preconfigured(tls).no_proxy().no_gzip().redirect(reqwest::redirect::Policy::none())
 }
@@ -136,6 +140,7 @@ pub struct HttpClient {
     inner: reqwest::Client,
     timeout: Duration,
     answer_bytes_max: usize,
+    proxy: Option<Arc<crate::config::ProxyConfig>>,
 }
 
 impl HttpClient {
@@ -144,7 +149,7 @@ impl HttpClient {
     /// # Errors
     /// A file cannot be used.
     pub fn new(trust: &Trust, timeout: Duration, answer_bytes_max: usize) -> Result<Self, ClientError> {
-        Self::with_tls(trust.config()?, timeout, answer_bytes_max)
+        Self::build(builder(trust.config()?), timeout, answer_bytes_max)
     }
 
     /// The same for plain HTTP. It trusts no certificate and reads no file.
@@ -152,13 +157,11 @@ impl HttpClient {
     /// # Errors
     /// The TLS provider cannot be set up.
     pub fn plain(timeout: Duration, answer_bytes_max: usize) -> Result<Self, ClientError> {
-        let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
-        let builder = builder.map_err(|e| ClientError::Certificates(e.to_string()))?;
-        Self::with_tls(builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth(), timeout, answer_bytes_max)
+        ServiceRoute::direct(None).plain_client(timeout, answer_bytes_max)
     }
 
-    fn with_tls(tls: ClientConfig, timeout: Duration, answer_bytes_max: usize) -> Result<Self, ClientError> {
-        Ok(Self { inner: builder(tls).build().map_err(|e| ClientError::Certificates(causes(&e)))?, timeout, answer_bytes_max })
+    fn build(builder: reqwest::ClientBuilder, timeout: Duration, answer_bytes_max: usize) -> Result<Self, ClientError> {
+        Ok(Self { inner: builder.build().map_err(|e| ClientError::Certificates(causes(&e)))?, timeout, answer_bytes_max, proxy: None })
     }
 
     /// Sends a request and reads the whole answer, whatever its status.
@@ -202,8 +205,13 @@ impl HttpClient {
     }
 
     async fn exchange(&self, request: Request<reqwest::Body>, on_progress: impl Fn() + Sync) -> Result<Response<Bytes>, ClientError> {
+        let proxy = self.proxy.as_deref().filter(|proxy| service::is_proxied(proxy, request.uri().host()));
         let answered = async {
-            let answer = self.inner.execute(request.try_into().map_err(failed)?).await.map_err(failed)?;
+            let answer = self.inner.execute(request.try_into().map_err(failed)?).await.map_err(failed);
+            let answer = match proxy {
+                Some(proxy) => service::check_proxied(proxy, answer)?,
+                None => answer?,
+            };
             on_progress();
             let (head, body) = Response::from(answer).into_parts();
             let (mut body, mut bytes) = (Limited::new(body, self.answer_bytes_max), Vec::new());

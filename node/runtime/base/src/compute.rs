@@ -1,5 +1,6 @@
 //! Work of requests that computes or reads the database, off the reactor's threads: so many at once, so many waiting, no more.
 
+use crate::config::Machine;
 use crate::task;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -11,6 +12,8 @@ use tokio::task::JoinError;
 const WAITING_PER_PLACE: usize = 256;
 /// Reads and evaluations per core: some wait for the disk, and a short one should not have to wait for a long one.
 const QUERIES_PER_CORE: usize = 4;
+/// Each core in use costs threads, an arena of the allocator and the buffers of the work on it. No pool accounts for those.
+const MEMORY_BYTES_PER_CORE: u64 = 256 << 20;
 
 /// Why work was not done.
 #[derive(Debug, thiserror::Error)]
@@ -76,11 +79,23 @@ impl Lane {
     }
 }
 
-/// Cores that this process may use. Determined once, because that reads the files of the cgroup.
+/// The number of cores by which thread pools and arenas are sized. Determined once, because that reads the files of the cgroup.
 #[must_use]
 pub fn cores() -> usize {
-    static CORES: LazyLock<usize> = LazyLock::new(|| available_parallelism().map_or(1, usize::from));
+    static CORES: LazyLock<usize> =
+        LazyLock::new(|| usable_cores(available_parallelism().map_or(1, usize::from), Machine::read().memory_bytes));
     *CORES
+}
+
+/// A container without a CPU limit is granted all cores of its host, however little memory it has.
+fn usable_cores(granted: usize, memory_bytes: u64) -> usize {
+    granted.min(usize::try_from(memory_bytes / MEMORY_BYTES_PER_CORE).unwrap_or(usize::MAX).max(2))
+}
+
+/// Keeps transparent huge pages out of this process. With them, each stack and each size class of an arena can take 2 MiB.
+pub fn disable_huge_pages() {
+    // A kernel that refuses has none, or costs more memory.
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
 struct Waiting<'a> {
@@ -105,6 +120,13 @@ impl Drop for Waiting<'_> {
 mod tests {
     use super::*;
     use std::sync::mpsc::channel;
+
+    #[test]
+    fn only_memory_below_256_mib_for_each_core_reduces_the_cores_and_never_below_two() {
+        for (granted, memory_mib, cores) in [(192, 2048, 8), (192, 768 << 10, 192), (8, 2048, 8), (4, 128, 2), (1, 128, 1)] {
+            assert_eq!(usable_cores(granted, memory_mib << 20), cores, "{granted} cores, {memory_mib} MiB");
+        }
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn work_waits_for_a_place_and_what_waits_is_bounded() {

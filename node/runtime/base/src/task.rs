@@ -72,6 +72,21 @@ pub fn preemptible<T>(work: impl FnOnce() -> T) -> T {
     done
 }
 
+/// Logs a warning if threads cannot lower their priority. Call it early: see [`sched::is_allowed`].
+pub fn check_priorities() {
+    if !sched::is_allowed() {
+        tracing::warn!("a system call filter forbids sched_setattr, so queries compete with writes for the CPU; allow that call");
+    }
+}
+
+/// Gives this thread, and those that it starts, the lowest priority.
+///
+/// # Errors
+/// The kernel or a system call filter refuses.
+pub fn take_lowest_priority() -> std::io::Result<()> {
+    sched::go_behind(19, Duration::ZERO)
+}
+
 /// As [`blocking`], for evaluations of queries: on threads that let everything else go first, so that no flood of queries holds up writes.
 ///
 /// # Errors

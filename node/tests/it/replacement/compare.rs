@@ -51,10 +51,7 @@ fn scrape_times_are_told_from_planted_differences() {
 
     let planted =
         |edit: fn(i64, String) -> String, expected: &str| check(&with_scrapes(&dir, end_ms, 7000, &[], edit), end_ms, 1, expected);
-    planted(
-        |age, lines| if age == 63 { lines.replace("\"500\"} ", "\"500\"} 1") } else { lines },
-        " is 520000 against 1520000",
-    );
+    planted(|age, lines| if age == 63 { lines.replace("\"500\"} ", "\"500\"} 1") } else { lines }, " is 520000 against 1520000");
     planted(|age, lines| if (10..14).contains(&age) { String::new() } else { lines }, "the second server lacks the samples");
     planted(|_, lines| lines.replace("code=\"500\"", "code=\"\u{1b}\""), "DIFFERENT requests_total: ");
     planted(|age, lines| if age < 45 { lines.replace("\"500\"} ", "\"500\"} 9") } else { lines }, "DIFFERENT requests_total: ");

@@ -5,8 +5,8 @@
 use crate::access::issuers::{KeysUnavailable, client_of, discover};
 use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use axum::http::{Method, Request, StatusCode};
-use base::client::{ClientError, Credentials, HttpClient, escape};
-use base::config::{ClientAuthMethod, SsoConfig};
+use base::client::{ClientError, Credentials, HttpClient, ServiceRoute, escape};
+use base::config::{ClientAuthMethod, ProxyConfig, SsoConfig};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::Value;
@@ -91,11 +91,13 @@ pub(in crate::access) struct Provider {
     /// The last discovery, and when it is due again.
     cache: Mutex<Option<(Instant, Discovery)>>,
     exchanges: Semaphore,
+    route: ServiceRoute,
 }
 
 impl Provider {
-    pub(in crate::access) fn new(config: SsoConfig) -> Self {
-        Self { config, cache: Mutex::default(), exchanges: Semaphore::new(EXCHANGES_MAX) }
+    pub(in crate::access) fn new(config: SsoConfig, proxy: Option<ProxyConfig>) -> Self {
+        let route = ServiceRoute { ca_file: config.ca_file.clone(), proxy };
+        Self { config, route, cache: Mutex::default(), exchanges: Semaphore::new(EXCHANGES_MAX) }
     }
 
     pub(super) async fn discovered(&self) -> Discovery {
@@ -113,7 +115,7 @@ impl Provider {
 
     async fn fetch(&self) -> Discovery {
         let failed = |error: KeysUnavailable| ProviderError::Discovery(Arc::new(error));
-        let (client, credentials) = client_of(self.config.ca_file.clone(), None).await.map_err(failed)?;
+        let (client, credentials) = client_of(self.route.clone(), None).await.map_err(failed)?;
         let endpoints: Endpoints = discover(&client, &self.config.issuer, &credentials).await.map_err(failed)?;
         self.check_secure(&endpoints.authorization_endpoint)?;
         self.check_secure(&endpoints.token_endpoint)?;

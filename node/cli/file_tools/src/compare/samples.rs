@@ -156,7 +156,10 @@ mod tests {
             let constant = |value| (0..9).map(|time_ms| (time_ms, ComparedSample { value, histogram: Vec::new() })).collect();
             distant_values(name, &values.map(constant)).is_some()
         };
-        assert_eq!([differs("m", [1.0, 0.0]), differs("up", [1.0, 0.0]), differs("m", [1.0, 5.0]), differs("m", [1.0, 0.9])], [false, true, true, true]);
+        assert_eq!(
+            [differs("m", [1.0, 0.0]), differs("up", [1.0, 0.0]), differs("m", [1.0, 5.0]), differs("m", [1.0, 0.9])],
+            [false, true, true, true]
+        );
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::metrics;
 use auth::Arn;
 use axum::http::Request;
 use base::aws::{self, CredentialsError};
-use base::client::{ClientError, HttpClient, Trust};
+use base::client::{ClientError, HttpClient, ServiceRoute};
 use base::config::Config;
 use base::task;
 use base64::Engine;
@@ -243,8 +243,8 @@ pub(super) struct Asker {
 }
 
 impl Asker {
-    pub(super) fn new(name: &'static str, trust: &Trust) -> Result<Self, ClientError> {
-        Ok(Self { name, client: HttpClient::new(trust, TIMEOUT, ANSWER_BYTES_MAX)?, room: Semaphore::new(REQUESTS_MAX) })
+    pub(super) fn new(name: &'static str, route: ServiceRoute) -> Result<Self, ClientError> {
+        Ok(Self { name, client: route.client(TIMEOUT, ANSWER_BYTES_MAX)?, room: Semaphore::new(REQUESTS_MAX) })
     }
 
     /// Sends a request, again after failures that pass, and reads the answer.

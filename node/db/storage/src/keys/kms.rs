@@ -5,7 +5,7 @@ use auth::sigv4::{Service, Signer, amz_date};
 use auth::{Payload, Secret};
 use axum::http::{Request, Uri};
 use base::aws::{Credentials, Provider};
-use base::client::{ClientError, Trust};
+use base::client::{ClientError, ServiceRoute};
 use base::config::KmsConfig;
 use bytes::Bytes;
 use model::Clock;
@@ -53,7 +53,7 @@ impl Kms {
         Ok(Self {
             endpoint: config.endpoint,
             provider: Provider::of(&config.credentials),
-            asker: Asker::new(NAME, &Trust::default())?,
+            asker: Asker::new(NAME, ServiceRoute { ca_file: None, proxy: config.proxy })?,
             clock,
         })
     }

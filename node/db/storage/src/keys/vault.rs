@@ -3,7 +3,7 @@
 
 use super::external::{Asker, KeyArn, ProviderError, read_credentials};
 use axum::http::{HeaderValue, Method, Request};
-use base::client::{ClientError, Trust};
+use base::client::{ClientError, ServiceRoute};
 use base::config::{VaultConfig, VaultToken};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -37,8 +37,8 @@ struct Decrypted {
 
 impl Vault {
     pub(super) fn new(config: VaultConfig) -> Result<Self, ClientError> {
-        let trust = Trust { ca_file: config.ca_file.clone(), certificate: None };
-        Ok(Self { config, asker: Asker::new(NAME, &trust)? })
+        let route = ServiceRoute { ca_file: config.ca_file.clone(), proxy: config.proxy.clone() };
+        Ok(Self { config, asker: Asker::new(NAME, route)? })
     }
 
     /// Takes base64 and gives what Vault calls a ciphertext.

@@ -5,6 +5,7 @@
 use super::fetch::{self, Fetched, STS, checked, exchange};
 use super::profile::{self, ProfileSettings};
 use super::{Credentials, CredentialsError, FORM_TYPE, ProfileError, Query, Service, process};
+use crate::client::ServiceRoute;
 use crate::config::{CredentialVariables, SecretText, WebIdentity};
 use crate::task;
 use axum::http::Request;
@@ -205,7 +206,7 @@ impl DefaultChain {
             None => self.variables.get("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(str::to_owned),
         };
         let request = token.iter().fold(Request::get(url), |request, token| request.header(AUTHORIZATION, token)).body(Bytes::new());
-        let body = exchange(CONTAINER, &OnceCell::new(), self.ca_file(), request, token.as_deref()).await?;
+        let body = exchange(CONTAINER, &OnceCell::new(), ServiceRoute::direct(self.ca_file()), request, token.as_deref()).await?;
         checked(CONTAINER, serde_json::from_slice(&body).ok())
     }
 
@@ -229,6 +230,7 @@ impl DefaultChain {
             session_name: SESSION_NAME,
             sts_endpoint: self.sts_url(&self.sts_region().await?),
             ca_file: self.ca_file(),
+            proxy: None,
         };
         fetch::assume_role(&identity, session_name.unwrap_or(SESSION_NAME), &OnceCell::new()).await
     }
@@ -242,7 +244,7 @@ impl DefaultChain {
             request = request.header(name, value);
         }
         let token = own.session_token.as_ref().map(SecretText::expose);
-        fetch::from_sts(&exchange(STS, &OnceCell::new(), self.ca_file(), request.body(form.into()), token).await?)
+        fetch::from_sts(&exchange(STS, &OnceCell::new(), ServiceRoute::direct(self.ca_file()), request.body(form.into()), token).await?)
     }
 }
 

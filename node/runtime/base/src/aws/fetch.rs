@@ -1,7 +1,7 @@
 //! Gets credentials from their source. Files are read each time, because their contents are rotated.
 
 use super::{Credentials, CredentialsError, FORM_TYPE, error_text, instance, is_header_text, profile, unreachable};
-use crate::client::{ClientError, HttpClient, Trust, escape};
+use crate::client::{ClientError, HttpClient, ServiceRoute, escape};
 use crate::config::{CredentialSource, WebIdentity, read_text};
 use crate::task;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
@@ -9,7 +9,7 @@ use axum::http::{self, Request};
 use bytes::Bytes;
 use model::Clock;
 use serde::Deserialize;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 use tokio::sync::OnceCell;
 
@@ -61,7 +61,7 @@ pub(super) async fn fetch(source: &CredentialSource, client: &OnceCell<HttpClien
         CredentialSource::PodIdentity { endpoint, token_file } => {
             let token = read_token(token_file).await?;
             let request = Request::get(endpoint).header(AUTHORIZATION, &token).body(Bytes::new());
-            let body = exchange(AGENT, client, None, request, Some(&token)).await?;
+            let body = exchange(AGENT, client, ServiceRoute::direct(None), request, Some(&token)).await?;
             checked(AGENT, serde_json::from_slice(&body).ok())
         }
     }
@@ -77,7 +77,8 @@ pub(super) async fn assume_role(identity: &WebIdentity, session_name: &str, clie
         escape(&token)
     );
     let request = Request::post(&identity.sts_endpoint).header(CONTENT_TYPE, FORM_TYPE).body(form.into());
-    let body = exchange(STS, client, identity.ca_file.clone(), request, Some(&token)).await?;
+    let route = ServiceRoute { ca_file: identity.ca_file.clone(), proxy: identity.proxy.clone() };
+    let body = exchange(STS, client, route, request, Some(&token)).await?;
     from_sts(&body)
 }
 
@@ -100,7 +101,7 @@ pub(super) fn checked(issuer: &'static str, parsed: Option<Temporary>) -> Fetche
 pub(super) async fn exchange(
     issuer: &'static str,
     client: &OnceCell<HttpClient>,
-    ca_file: Option<PathBuf>,
+    route: ServiceRoute,
     request: http::Result<Request<Bytes>>,
     token: Option<&str>,
 ) -> Result<Bytes, CredentialsError> {
@@ -108,8 +109,8 @@ pub(super) async fn exchange(
         let request = request?;
         let is_plain = request.uri().scheme_str() == Some("http");
         let create = move || match is_plain {
-            true => HttpClient::plain(TIMEOUT, RESPONSE_BYTES_MAX),
-            false => HttpClient::new(&Trust { ca_file, certificate: None }, TIMEOUT, RESPONSE_BYTES_MAX),
+            true => route.plain_client(TIMEOUT, RESPONSE_BYTES_MAX),
+            false => route.client(TIMEOUT, RESPONSE_BYTES_MAX),
         };
         let create = || async { task::blocking(create).await.map_err(|error| ClientError::NoAnswer(error.to_string()))? };
         client.get_or_try_init(create).await?.send(request).await

@@ -2,7 +2,7 @@
 
 use super::CredentialsError;
 use super::fetch::{Fetched, checked, exchange};
-use crate::client::HttpClient;
+use crate::client::{HttpClient, ServiceRoute};
 use axum::http::Request;
 use axum::http::header::CONTENT_LENGTH;
 use bytes::Bytes;
@@ -24,7 +24,7 @@ impl<'a> Session<'a> {
         let request = Request::put(format!("{endpoint}/latest/api/token"))
             .header("x-aws-ec2-metadata-token-ttl-seconds", SESSION_SECONDS)
             .header(CONTENT_LENGTH, 0);
-        let body = exchange(ISSUER, client, None, request.body(Bytes::new()), None).await?;
+        let body = exchange(ISSUER, client, ServiceRoute::direct(None), request.body(Bytes::new()), None).await?;
         Ok(Self { endpoint, client, token: word(&body, |byte| byte.is_ascii_graphic())? })
     }
 
@@ -40,7 +40,7 @@ impl<'a> Session<'a> {
 
     async fn get(&self, path: &str) -> Result<Bytes, CredentialsError> {
         let request = Request::get(format!("{}/latest/meta-data/{path}", self.endpoint)).header("x-aws-ec2-metadata-token", &self.token);
-        exchange(ISSUER, self.client, None, request.body(Bytes::new()), Some(&self.token)).await
+        exchange(ISSUER, self.client, ServiceRoute::direct(None), request.body(Bytes::new()), Some(&self.token)).await
     }
 }
 

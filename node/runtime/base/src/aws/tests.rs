@@ -70,6 +70,7 @@ impl Issuer {
                 session_name: "flotilla",
                 sts_endpoint: endpoint,
                 ca_file: None,
+                proxy: None,
             })
         };
         Provider::new(source, Arc::clone(&self.clock) as _)

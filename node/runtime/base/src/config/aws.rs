@@ -49,6 +49,8 @@ pub struct WebIdentity {
     pub sts_endpoint: String,
     /// CAs that verify STS, or `None` for those of the system.
     pub ca_file: Option<PathBuf>,
+    /// `--egress.service-proxy`.
+    pub proxy: Option<super::ProxyConfig>,
 }
 
 /// Publishing to SNS with the node's credentials.
@@ -158,8 +160,9 @@ fn credentials(reader: &mut Reader<'_>, sts_endpoint: String) -> Option<Credenti
         }
         Kind::Profile => (file.map(|file| CredentialSource::Profile { file, name }), "aws.credentials_file"),
         Kind::WebIdentity => {
+            let proxy = reader.service_proxy.clone();
             let identity =
-                |(token_file, role_arn)| WebIdentity { token_file, role_arn, session_name: "flotilla", sts_endpoint, ca_file: None };
+                |(token_file, role_arn)| WebIdentity { token_file, role_arn, session_name: "flotilla", sts_endpoint, ca_file: None, proxy };
             (web_token_file.zip(role_arn).map(identity).map(CredentialSource::WebIdentity), "aws.web_identity_token_file and aws.role_arn")
         }
         Kind::PodIdentity => {

@@ -70,12 +70,14 @@ impl ColdStoreFlags {
     /// The URL or a setting is invalid, or a bucket lacks credentials.
     pub fn store(&self, url: &str) -> Result<StoreConfig, ConfigError> {
         let of_aws = s::SETTINGS.iter().copied().filter(|setting| setting.section() == "aws");
-        let variables: Vec<String> = Self::settings().chain(of_aws).map(Setting::env_name).collect();
+        let variables: Vec<String> =
+            Self::settings().chain(of_aws).chain([&s::EGRESS_SERVICE_PROXY, &s::EGRESS_NO_PROXY]).map(Setting::env_name).collect();
         let (mut layers, mut flags) = (Layers::default(), self.0.clone());
         flags.set(&s::COLD_URL, url);
         layers.add_env(std::env::vars_os().filter(|(name, _)| variables.iter().any(|known| name.to_str() == Some(known.as_str()))));
         layers.add_flags(&flags);
         resolve_part(layers, |reader| {
+            super::egress::read(reader);
             let aws = super::aws::read(reader);
             SECTION.read(reader, &aws)
         })

@@ -1,4 +1,4 @@
-//! Settings of outbound notifications: the egress policy, the proxy and the emergency webhook.
+//! Settings of outbound connections: the egress policy, the proxies and the emergency webhook.
 
 use super::resolve::Reader;
 use super::settings as s;
@@ -10,6 +10,10 @@ use std::net::IpAddr;
 use std::time::Duration;
 use url::Url;
 
+/// What a proxy cannot reach for this node: its loopback and link-local addresses, and the metadata services of clouds.
+const LOCAL_HOSTS: &str =
+    "localhost,*.localhost,127.0.0.0/8,::1,169.254.0.0/16,fe80::/10,fd00:ec2::/32,100.100.100.200,metadata.google.internal";
+
 /// The operator's changes to the default egress policy.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EgressConfig {
@@ -19,6 +23,8 @@ pub struct EgressConfig {
     pub deny: Vec<IpNet>,
     /// The proxy for HTTP notifications.
     pub proxy: Option<ProxyConfig>,
+    /// The proxy for the services that the operator configures.
+    pub service_proxy: Option<ProxyConfig>,
 }
 
 /// An HTTP proxy that supports `CONNECT`.
@@ -80,11 +86,15 @@ pub struct EmergencyConfig {
     pub after: Duration,
 }
 
+/// Must precede the settings of the services, which take the proxy from `reader`.
 pub(super) fn read(reader: &mut Reader<'_>) -> EgressConfig {
     let hosts = reader.read(&s::EGRESS_PROXY_HOSTS, name_patterns);
     let bypass = reader.read(&s::EGRESS_NO_PROXY, host_patterns);
+    let direct = [host_patterns(LOCAL_HOSTS).expect("a test parses the list"), bypass.clone()].concat();
+    let service_proxy = reader.read(&s::EGRESS_SERVICE_PROXY, proxy).map(|proxy| ProxyConfig { bypass: direct, ..proxy });
+    reader.service_proxy.clone_from(&service_proxy);
     let proxy = reader.read(&s::EGRESS_PROXY, proxy).map(|proxy| ProxyConfig { hosts, bypass, ..proxy });
-    EgressConfig { allow: reader.read(&s::EGRESS_ALLOW, networks), deny: reader.read(&s::EGRESS_DENY, networks), proxy }
+    EgressConfig { allow: reader.read(&s::EGRESS_ALLOW, networks), deny: reader.read(&s::EGRESS_DENY, networks), proxy, service_proxy }
 }
 
 pub(super) fn read_emergency(reader: &mut Reader<'_>) -> EmergencyConfig {
@@ -168,6 +178,18 @@ mod tests {
         }
         for text in ["*a.test", "a.*.test", ".a.test", "a.test:443", "10.0.0.1"] {
             assert_eq!(name_patterns(text), Err(ValueError::HostPattern { text: text.to_owned() }));
+        }
+    }
+
+    #[test]
+    fn local_hosts_and_metadata_services_bypass_the_service_proxy() {
+        let is_local = |host: &str| host_patterns(LOCAL_HOSTS).unwrap().iter().any(|pattern| pattern.matches(host));
+        for host in ["LocalHost", "127.9.9.9", "[::1]", "169.254.169.254", "169.254.170.23", "[fd00:ec2::254]", "metadata.google.internal."]
+        {
+            assert!(is_local(host), "{host}");
+        }
+        for host in ["s3.amazonaws.com", "10.0.0.1", "notlocalhost", "[fd00::1]"] {
+            assert!(!is_local(host), "{host}");
         }
     }
 

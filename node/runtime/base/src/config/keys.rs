@@ -26,6 +26,8 @@ pub struct KmsConfig {
     pub endpoint: Option<String>,
     /// The credentials in `kms.*`, or else the node's.
     pub credentials: CredentialSource,
+    /// `--egress.service-proxy`.
+    pub proxy: Option<super::ProxyConfig>,
 }
 
 /// Access to the transit engine of HashiCorp's Vault.
@@ -39,6 +41,8 @@ pub struct VaultConfig {
     pub token: VaultToken,
     /// Authorities that its certificate may come from, PEM; none for those of the system.
     pub ca_file: Option<PathBuf>,
+    /// `--egress.service-proxy`.
+    pub proxy: Option<super::ProxyConfig>,
 }
 
 /// As whom Vault is asked.
@@ -51,7 +55,7 @@ pub enum VaultToken {
 }
 
 /// Settings that must not be shown.
-pub(super) static SECRETS: [&Setting; 13] = [
+pub(super) static SECRETS: [&Setting; 14] = [
     &s::AUTH_ROOT_SECRET_KEY,
     &s::AUTH_SSO_CLIENT_SECRET,
     &s::AWS_SECRET_KEY,
@@ -62,6 +66,7 @@ pub(super) static SECRETS: [&Setting; 13] = [
     &s::KMS_SECRET_KEY,
     &s::VAULT_TOKEN,
     &s::EGRESS_PROXY,
+    &s::EGRESS_SERVICE_PROXY,
     &s::EMERGENCY_WEBHOOK_URL,
     &s::TRACING_ENDPOINT,
     &s::TRACING_HEADERS,
@@ -92,7 +97,7 @@ fn read_kms(reader: &mut Reader<'_>, aws: &AwsConfig) -> Option<KmsConfig> {
     if credentials.is_none() && endpoint.is_some() {
         reader.needs(&s::KMS_ENDPOINT, "kms.credentials_file, or kms.access_key and kms.secret_key, or aws.credentials");
     }
-    Some(KmsConfig { endpoint, credentials: credentials? })
+    Some(KmsConfig { endpoint, credentials: credentials?, proxy: reader.service_proxy.clone() })
 }
 
 fn read_vault(reader: &mut Reader<'_>) -> Option<VaultConfig> {
@@ -103,7 +108,7 @@ fn read_vault(reader: &mut Reader<'_>) -> Option<VaultConfig> {
     let ca_file = reader.read(&s::VAULT_CA_FILE, value::optional_path);
     let token = token.map(VaultToken::Text).or(file.map(VaultToken::File));
     match (address, token) {
-        (Some(address), Some(token)) => Some(VaultConfig { address, mount, token, ca_file }),
+        (Some(address), Some(token)) => Some(VaultConfig { address, mount, token, ca_file, proxy: reader.service_proxy.clone() }),
         (Some(_), None) => {
             reader.needs(&s::VAULT_ADDRESS, "vault.token_file or vault.token");
             None

@@ -1,5 +1,6 @@
 //! What defaults are computed from.
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::path::Path;
 
 /// The machine, or the container, that the process runs in.
@@ -7,7 +8,7 @@ use std::path::Path;
 pub struct Machine {
     /// Host name; `flotilla` where the system has none.
     pub host_name: String,
-    /// Memory that the process may use, in bytes: the machine's, or less where a control group says so.
+    /// Memory that the process may use, in bytes: the machine's, or less where a control group or `ulimit -m` says so.
     pub memory_bytes: u64,
 }
 
@@ -18,11 +19,21 @@ impl Machine {
     /// Asks the system.
     pub fn read() -> Self {
         let host_name = read_trimmed("/proc/sys/kernel/hostname").filter(|name| super::value::name(name).is_ok());
-        let limit = super::cgroup::memory_limit_bytes(Path::new("/"));
+        let total_bytes = meminfo_bytes("MemTotal:");
+        let limits = [total_bytes, super::cgroup::memory_limit_bytes(Path::new("/")), getrlimit(Resource::Rss).current];
         Machine {
             host_name: host_name.unwrap_or_else(|| "flotilla".to_owned()),
-            memory_bytes: limit.into_iter().chain(meminfo_bytes("MemTotal:")).min().unwrap_or(MEMORY_BYTES_UNKNOWN),
+            memory_bytes: limits.into_iter().flatten().min().unwrap_or(MEMORY_BYTES_UNKNOWN),
         }
+    }
+
+    /// Lowers the memory of this process, and of each that it starts, as `ulimit -m` does. Nodes enforce this limit; the kernel does not.
+    ///
+    /// # Errors
+    /// The system refuses.
+    pub fn limit_memory(limit_bytes: u64) -> std::io::Result<()> {
+        let before = getrlimit(Resource::Rss);
+        Ok(setrlimit(Resource::Rss, Rlimit { current: Some(limit_bytes.min(before.current.unwrap_or(u64::MAX))), ..before })?)
     }
 
     /// Returns the memory that other processes of the machine leave now, if the system reports it.

@@ -42,7 +42,7 @@ mod tests {
 
     #[test]
     fn no_setting_shows_a_credential_as_its_value_or_inside_a_url() {
-        let endings = ["secret", "secret_key", "access_key", "token", "password", "headers", "webhook_url", ".proxy"];
+        let endings = ["secret", "secret_key", "access_key", "token", "password", "headers", "webhook_url", ".proxy", "service_proxy"];
         for setting in SETTINGS {
             let is_secret = setting.value_name == "SECRET" || endings.iter().any(|ending| setting.key.ends_with(ending));
             assert!(!is_secret || !shows(setting, "marker"), "{}", setting.key);

@@ -29,6 +29,14 @@ struct Choice {
     origin: Origin,
 }
 
+impl Effective {
+    /// Whether no flag, variable or file gives the setting.
+    #[must_use]
+    pub fn is_default(&self, setting: &Setting) -> bool {
+        self.choices.iter().all(|choice| choice.setting != setting || choice.origin == Origin::Default)
+    }
+}
+
 impl fmt::Display for Effective {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "configuration is valid")?;
@@ -44,6 +52,8 @@ impl fmt::Display for Effective {
 pub(super) struct Reader<'a> {
     layers: &'a mut Layers,
     machine: &'a Machine,
+    /// Set once the egress settings are read.
+    pub(super) service_proxy: Option<super::ProxyConfig>,
     choices: Vec<Choice>,
 }
 
@@ -118,7 +128,7 @@ fn default_text(setting: &Setting, machine: &Machine, earlier: &[Choice]) -> Str
 
 /// Reads all settings and checks how they fit together.
 pub(super) fn resolve(mut layers: Layers, machine: &Machine) -> Result<(Config, Effective), ConfigError> {
-    let mut reader = Reader { layers: &mut layers, machine, choices: Vec::new() };
+    let mut reader = Reader { layers: &mut layers, machine, service_proxy: None, choices: Vec::new() };
     let mut config = read(&mut reader);
     config.tracing.hides_details = config.storage.encryption_key_file.is_some();
     decide_auth(&mut reader, &config);
@@ -140,11 +150,12 @@ pub(super) fn resolve(mut layers: Layers, machine: &Machine) -> Result<(Config, 
 
 /// Reads only the settings that `read` asks for.
 pub(super) fn resolve_part<T>(mut layers: Layers, read: impl FnOnce(&mut Reader<'_>) -> T) -> Result<T, ConfigError> {
-    let part = read(&mut Reader { layers: &mut layers, machine: &Machine::read(), choices: Vec::new() });
+    let part = read(&mut Reader { layers: &mut layers, machine: &Machine::read(), service_proxy: None, choices: Vec::new() });
     if layers.problems.is_empty() { Ok(part) } else { Err(ConfigError { problems: layers.problems }) }
 }
 
 fn read(reader: &mut Reader<'_>) -> Config {
+    let egress = super::egress::read(reader);
     let aws = super::aws::read(reader);
     Config {
         node: NodeConfig {
@@ -200,7 +211,7 @@ fn read(reader: &mut Reader<'_>) -> Config {
         rules: super::rules::read(reader),
         scrape: super::scrape::read(reader),
         dashboards: super::dashboards::read(reader),
-        egress: super::egress::read(reader),
+        egress,
         emergency: super::egress::read_emergency(reader),
         self_metrics: SelfMetricsConfig {
             interval: reader.read(&s::SELF_METRICS_INTERVAL, value::interval),

@@ -84,6 +84,8 @@ pub struct StoreConfig {
     pub endpoint: Option<String>,
     /// CAs that verify the server, or `None` for those of the system.
     pub ca_file: Option<PathBuf>,
+    /// `--egress.service-proxy`.
+    pub proxy: Option<super::ProxyConfig>,
     /// The settings for `s3://`.
     pub s3: S3Config,
     /// The key of the service account for `gs://`.
@@ -119,6 +121,7 @@ impl Section {
                 sse_kms_key: reader.read(self.setting("sse_kms_key"), value::optional_text),
             },
             ca_file,
+            proxy: reader.service_proxy.clone(),
             gcs_key_file: reader.read(self.setting("gcs_key_file"), value::optional_path),
             azure: self.azure(reader),
             timeout: reader.read(self.setting("timeout"), value::positive_duration),
@@ -180,8 +183,9 @@ impl Section {
         }
         let key = access_key.zip(secret_key).map(|(id, secret)| CredentialSource::Keys(id, secret));
         let profile = file.map(|file| CredentialSource::Profile { file, name: "default".to_owned() });
+        let proxy = reader.service_proxy.clone();
         let identity =
-            |(token_file, role_arn)| WebIdentity { token_file, role_arn, session_name: self.session_name, sts_endpoint, ca_file };
+            |(token_file, role_arn)| WebIdentity { token_file, role_arn, session_name: self.session_name, sts_endpoint, ca_file, proxy };
         key.or(profile).or(token_file.zip(role_arn).map(identity).map(CredentialSource::WebIdentity))
     }
 

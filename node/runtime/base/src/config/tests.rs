@@ -366,7 +366,7 @@ fn whoever_wraps_data_keys_is_named_with_credentials_and_these_are_not_shown() {
     let (key, secret) = ("--kms.access-key=AKIAEXAMPLE", "--kms.secret-key=hunter2hunter2");
     let credentials = CredentialSource::Keys("AKIAEXAMPLE".to_owned(), SecretText::new("hunter2hunter2".to_owned()));
     let endpoint = Some("http://127.0.0.1:1".to_owned());
-    assert_eq!(load(&[key, secret, "--kms.endpoint=http://127.0.0.1:1/"]).kms, Some(KmsConfig { endpoint, credentials }));
+    assert_eq!(load(&[key, secret, "--kms.endpoint=http://127.0.0.1:1/"]).kms, Some(KmsConfig { endpoint, credentials, proxy: None }));
     let (address, token) = ("--vault.address=https://vault.example:8200", "--vault.token=hunter2hunter2");
     let vault = load(&[address, "--vault.token-file=/run/token", "--vault.mount=keys", "--vault.ca-file=/etc/ca.crt"]).vault.unwrap();
     assert_eq!(

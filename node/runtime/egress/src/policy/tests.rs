@@ -4,7 +4,7 @@ use super::*;
 fn check(allow: &str, deny: &str, ip: &str, port: u16) -> Result<(), Denial> {
     let networks = |text: &str| text.split_whitespace().map(|network| network.parse().unwrap()).collect();
     let rpc = ["10.0.0.1:9481".parse().unwrap(), "203.0.113.1:9481".parse().unwrap()];
-    Policy::new(&EgressConfig { allow: networks(allow), deny: networks(deny), proxy: None })
+    Policy::new(&EgressConfig { allow: networks(allow), deny: networks(deny), ..EgressConfig::default() })
         .check(SocketAddr::new(ip.parse().unwrap(), port), &rpc)
 }
 
@@ -98,7 +98,7 @@ fn a_source_opens_only_what_it_lists_explicitly_and_deny_wins() {
         ("10.0.0.0/8", "10.1.0.0/16", "0.0.0.0/0", "10.1.2.3", Ok(())),
     ];
     for (listed, allow, deny, ip, want) in table {
-        let policy = Policy::new(&EgressConfig { allow: networks(allow), deny: networks(deny), proxy: None });
+        let policy = Policy::new(&EgressConfig { allow: networks(allow), deny: networks(deny), ..EgressConfig::default() });
         let source = SourceRule { networks: networks(listed), ..SourceRule::default() };
         let result = policy.check_source(&source, SocketAddr::new(ip.parse().unwrap(), 80));
         assert_eq!(result, want, "source {listed}, allow {allow}, deny {deny}: {ip}");

@@ -49,6 +49,7 @@ impl Server {
             location: None,
             endpoint: Some(self.url.clone()),
             ca_file: None,
+            proxy: None,
             s3: S3Config { region: "r".to_owned(), credentials, is_virtual_hosted: false, sse_kms_key: None },
             gcs_key_file: None,
             azure: None,

@@ -4,7 +4,7 @@ use super::s3::Signer;
 use super::{OBJECT_BYTES_MAX, listing};
 use axum::http::{Request, Response, StatusCode};
 use base::aws;
-use base::client::{ClientError, HttpClient, Trust};
+use base::client::{ClientError, HttpClient, ServiceRoute};
 use base::config::StoreConfig;
 use bytes::Bytes;
 use http_body_util::BodyExt;
@@ -97,10 +97,11 @@ impl Transport {
     /// Creates a transport that reaches only the servers of `endpoints`. Reads files.
     pub(super) fn new(config: &StoreConfig, endpoints: &[&str], retries: &Retries, signer: Option<Signer>) -> Result<Self, OpenError> {
         let urls = endpoints.iter().map(|url| Url::parse(url).map_err(|error| format!("{url}: {error}"))).collect::<Result<Vec<_>, _>>()?;
+        let route = ServiceRoute { ca_file: config.ca_file.clone(), proxy: config.proxy.clone() };
         let client = if urls.iter().all(|url| url.scheme() == "http") {
-            HttpClient::plain(config.timeout, OBJECT_BYTES_MAX)?
+            route.plain_client(config.timeout, OBJECT_BYTES_MAX)?
         } else {
-            HttpClient::new(&Trust { ca_file: config.ca_file.clone(), certificate: None }, config.timeout, OBJECT_BYTES_MAX)?
+            route.client(config.timeout, OBJECT_BYTES_MAX)?
         };
         let origins = urls.iter().map(Url::origin).collect();
         Ok(Self { client, origins, stall_timeout: config.timeout / 4, retries: retries.clone(), signer })

@@ -11,8 +11,14 @@ fn one_source_serves_s3_kms_and_sns_unless_a_service_has_its_own() {
     let users = "--backup.url=s3://b --sns.allow=default=arn:aws:sns:eu-west-1:123456789012:t";
     let (token_file, endpoint) = (PathBuf::from("/token"), "http://127.0.0.1:1".to_owned());
     let sts_endpoint = "https://sts.cn-north-1.amazonaws.com.cn".to_owned();
-    let identity =
-        WebIdentity { token_file: token_file.clone(), role_arn: "r".into(), session_name: "flotilla", sts_endpoint, ca_file: None };
+    let identity = WebIdentity {
+        token_file: token_file.clone(),
+        role_arn: "r".into(),
+        session_name: "flotilla",
+        sts_endpoint,
+        ca_file: None,
+        proxy: None,
+    };
     for (flags, source) in [
         (
             "keys --aws.access-key=AKIA --aws.secret-key=long-secret",

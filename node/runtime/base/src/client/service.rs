@@ -1,0 +1,75 @@
+//! Clients for the services that the operator configures: object stores, key providers, STS and OpenID Connect issuers.
+
+use super::{ClientError, HttpClient, Trust, builder};
+use crate::config::ProxyConfig;
+use crate::tls::provider;
+use reqwest::{Proxy, Response, StatusCode};
+use rustls::{ClientConfig, RootCertStore};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How a service is reached.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServiceRoute {
+    /// CAs that verify the service, or `None` for those of the system.
+    pub ca_file: Option<PathBuf>,
+    /// `--egress.service-proxy`.
+    pub proxy: Option<ProxyConfig>,
+}
+
+impl ServiceRoute {
+    /// A route without a proxy.
+    #[must_use]
+    pub const fn direct(ca_file: Option<PathBuf>) -> Self {
+        Self { ca_file, proxy: None }
+    }
+
+    /// Returns a client like that of [`HttpClient::new`]. Reads files.
+    ///
+    /// # Errors
+    /// The CA file cannot be used.
+    pub fn client(self, timeout: Duration, answer_bytes_max: usize) -> Result<HttpClient, ClientError> {
+        let tls = Trust { ca_file: self.ca_file.clone(), certificate: None }.config()?;
+        self.build(tls, timeout, answer_bytes_max)
+    }
+
+    /// Returns a client for plain HTTP. It trusts no certificate and reads no file.
+    ///
+    /// # Errors
+    /// The TLS provider cannot be set up.
+    pub fn plain_client(self, timeout: Duration, answer_bytes_max: usize) -> Result<HttpClient, ClientError> {
+        let tls = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+        let tls = tls.map_err(|error| ClientError::Certificates(error.to_string()))?;
+        self.build(tls.with_root_certificates(RootCertStore::empty()).with_no_client_auth(), timeout, answer_bytes_max)
+    }
+
+    fn build(self, tls: ClientConfig, timeout: Duration, answer_bytes_max: usize) -> Result<HttpClient, ClientError> {
+        let proxy = self.proxy.map(Arc::new);
+        let builder = proxy.iter().map(selector).fold(builder(tls), reqwest::ClientBuilder::proxy);
+        Ok(HttpClient { proxy, ..HttpClient::build(builder, timeout, answer_bytes_max)? })
+    }
+}
+
+/// The credentials are part of the URL, so that only requests through the proxy carry them.
+fn selector(proxy: &Arc<ProxyConfig>) -> Proxy {
+    let user = proxy.credentials.as_ref().and_then(|credentials| credentials.expose().split_once(':'));
+    let user = user.map(|(name, password)| format!("{}:{}@", super::escape(name), super::escape(password))).unwrap_or_default();
+    let url = format!("http://{user}{}", proxy.address);
+    let proxy = Arc::clone(proxy);
+    Proxy::custom(move |target| is_proxied(&proxy, target.host_str()).then(|| url.clone()))
+}
+
+pub(super) fn is_proxied(proxy: &ProxyConfig, host: Option<&str>) -> bool {
+    host.is_some_and(|host| !proxy.bypass.iter().any(|pattern| pattern.matches(host)))
+}
+
+/// Names the proxy in a failure. Its demand for credentials is no answer of the service.
+pub(super) fn check_proxied(proxy: &ProxyConfig, answer: Result<Response, ClientError>) -> Result<Response, ClientError> {
+    let cause = match answer {
+        Ok(answer) if answer.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED => "proxy authorization required".to_owned(),
+        Err(ClientError::NoAnswer(cause) | ClientError::ConnectionRefused(cause)) => cause,
+        other => return other,
+    };
+    Err(ClientError::NoAnswer(format!("through the proxy {} of --egress.service-proxy: {cause}", proxy.address)))
+}
