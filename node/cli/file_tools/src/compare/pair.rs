@@ -159,7 +159,7 @@ fn settings_of(side: &Side<'_>) -> QueryParams {
 /// Finds, to a second, when the servers began to measure different durations of their scrapes. It also looks a little after `time_ms`.
 fn first_separate_scrape(sides: &[Side<'_>; 2], time_ms: Timestamp) -> Result<Option<Timestamp>, TransferError> {
     let are_separate = |at_ms| {
-        let query = Query::instant(String::new(), format!("sum({SCRAPE_DURATION})"), at_ms);
+        let query = Query::instant(String::new(), format!("sum(last_over_time({SCRAPE_DURATION}[5m]))"), at_ms);
         let [Ok(first), Ok(second)] = [sides[0].query(&query)?, sides[1].query(&query)?] else { return Ok(false) };
         Ok::<_, TransferError>(!first.is_empty() && !second.is_empty() && first.difference(&second, false).is_some())
     };

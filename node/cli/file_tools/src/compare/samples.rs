@@ -126,8 +126,10 @@ fn distant_values(name: &str, both: &[Timeline; 2]) -> Option<String> {
     if name == SCRAPE_DURATION || (is_count && gap <= OBSERVED_COUNT_MAX) {
         return None;
     }
-    (gap > (first.end() - first.start()).max(second.end() - second.start()))
-        .then(|| format!("the values are {} to {} against {} to {}", first.start(), first.end(), second.start(), second.end()))
+    // The values of a counter interleave, so any gap is real.
+    let is_counter = both.iter().all(|timeline| timeline.values().is_sorted_by(|a, b| a.value <= b.value));
+    let noise = if is_counter { 0.0 } else { (first.end() - first.start()).max(second.end() - second.start()) };
+    (gap > noise).then(|| format!("the values are {} to {} against {} to {}", first.start(), first.end(), second.start(), second.end()))
 }
 
 #[cfg(test)]
