@@ -2,6 +2,7 @@
 
 use super::FlagError;
 use base::config::Address;
+use std::net::Ipv6Addr;
 
 pub(super) const FLAG: &str = "web.listen-address";
 
@@ -12,7 +13,10 @@ pub(super) fn parse(text: &str) -> Result<Address, FlagError> {
     let port = port.parse().ok().or_else(|| port_of_service(port)).ok_or_else(invalid)?;
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).or((!host.contains(':')).then_some(host));
     let address = Address::new(host.map(|host| if host.is_empty() { "::" } else { host }).ok_or_else(invalid)?, port);
-    Address::parse(&without_zone(&address).to_string()).map(|_| address).map_err(|_| invalid())
+    let plain = without_zone(&address);
+    Address::parse(&plain.to_string()).map_err(|_| invalid())?;
+    // The kernel ignores the zone of any other address, and the resolver refuses it.
+    Ok(if plain.host().parse().is_ok_and(|host: Ipv6Addr| host.is_unicast_link_local()) { address } else { plain })
 }
 
 /// Returns the address that stands for all in the node's settings. A public one decides how the node treats host names.
@@ -36,9 +40,13 @@ mod tests {
 
     #[test]
     fn every_form_of_go_is_read() {
-        for (text, read) in
-            [(":1", "[::]:1"), ("[localhost]:1", "localhost:1"), ("[fe80::1%eth0]:1", "[fe80::1%eth0]:1"), ("a:https", "a:443")]
-        {
+        for (text, read) in [
+            (":1", "[::]:1"),
+            ("[localhost]:1", "localhost:1"),
+            ("[fe80::1%eth0]:1", "[fe80::1%eth0]:1"),
+            ("[::1%lo]:1", "[::1]:1"),
+            ("a:https", "a:443"),
+        ] {
             assert_eq!(parse(text).unwrap().to_string(), read);
         }
         assert!(["9090", "::1:9090", "a b:1", "http://a:1", ":no-such-service"].into_iter().all(|text| parse(text).is_err()));
