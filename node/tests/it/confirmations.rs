@@ -106,7 +106,7 @@ async fn a_person_sees_the_loss_and_decides_and_a_script_is_not_asked() {
 fn a_person_sees_the_findings_of_the_status_before_its_fields() {
     let dir = tempfile::tempdir().unwrap();
     // Three nodes in one zone cause a note.
-    let up = Up::ready(3, &dir, &["--node.zone=only"]);
+    let up = Up::ready(3, &dir, &["--zone=only"]);
     let url = &up.urls()[0];
     eventually("the note", || crate::support::ctl_text(url, &["status"]).ok().filter(|text| text.contains("NOTE: ")));
     let is_note_first = |text: &str| text.starts_with("The cluster is ") && text.find("NOTE: ").unwrap() < text.find("verdict").unwrap();

@@ -84,8 +84,8 @@ async fn a_wrong_password_is_an_error_that_names_the_proxy_and_not_the_password(
     let rewrap = || ctl(caller.url(), &["rewrap-key", "default", "--kms-key-arn", VAULT_KEY]).err();
     let error = eventually("the error", || rewrap().filter(|error| error.contains("--egress.service-proxy: proxy authorization required")));
     assert!(!error.contains("hunter2"), "{error}");
-    let flags = caller.get(0, "/api/v1/status/flags", &[]).await.1.to_string();
-    assert!(flags.contains("service-proxy") && !flags.contains("hunter2"), "{flags}");
+    let settings = http::send(caller.client.get(format!("{}/debug/settings", caller.url()))).await.success().text();
+    assert!(settings.contains("service_proxy") && !settings.contains("hunter2"), "{settings}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -131,14 +131,23 @@ fn i22_a_leader_with_a_full_disk_hands_over_to_voters_on_probation() {
             node.ready().await;
         }
         cluster.eventually("one node leads all", TIMEOUT, async || (led_groups(second) + led_groups(third) == 0).then_some(())).await;
-        // The node measures its real disk in each round, so the shortage is repeated.
-        for _ in 0..500 {
-            full.inspect(|node| node.cluster().disk_state().record(3, 4));
-            cluster.sleep(Duration::from_millis(10)).await;
-            if led_groups(full) == 0 {
-                break;
-            }
-        }
+        let placement = full.inspect(|node| std::sync::Arc::clone(node.placement())).unwrap();
+        let led = led_groups(full);
+        // A scenario runs outside of any runtime. This one only holds the timeouts of the transfers, which never fire.
+        let timers = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        let give_away = async || {
+            let mut transfers = placement::upkeep::give_away(&placement);
+            std::future::poll_fn(|context| {
+                let _entered = timers.enter();
+                transfers.as_mut().poll(context)
+            })
+            .await;
+        };
+        give_away().await;
+        assert_eq!(led_groups(full), led, "a leader with free space keeps its groups");
+        // The next round measures the real disk again, so the test does not wait for that round to hand over.
+        placement.cluster().disk_state().record(3, 4);
+        give_away().await;
         assert!(is_on_probation(second) && is_on_probation(third));
         assert_eq!(led_groups(full), 0);
     });
