@@ -49,6 +49,8 @@ pub struct RulesHandle {
     /// The URLs that label the counters of notifications.
     pub(crate) counted_alertmanagers: Mutex<BTreeSet<String>>,
     pub(crate) imported_history: watch::Sender<ImportedHistory>,
+    /// When this process took over from a Prometheus that has run since the last one.
+    pub(crate) takeover_ms: std::sync::OnceLock<Timestamp>,
 }
 
 /// Which samples of a replaced Prometheus are stored.
@@ -94,7 +96,14 @@ impl RulesHandle {
             fallback_alerts: Reported::default(),
             counted_alertmanagers: Mutex::default(),
             imported_history: watch::Sender::new(history),
+            takeover_ms: std::sync::OnceLock::new(),
         }
+    }
+
+    /// Notes that Prometheus has evaluated the rules until `time_ms`, so that the stored alerts are outdated and the downtime was no outage.
+    /// Must precede [`Self::set_imported_history`].
+    pub fn set_takeover(&self, time_ms: Timestamp) {
+        self.takeover_ms.get_or_init(|| time_ms);
     }
 
     /// Lets the rules of `prometheus.yml` run whose samples are stored. Under `flotilla prometheus`, they wait for this call.

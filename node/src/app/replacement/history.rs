@@ -73,7 +73,7 @@ async fn take_over(node: &ApiHandle, shared: &Shared, replacement: &Replacement)
     let is_head_new = imported.is_due(DirectoryPart::Head);
     // Blocks that only a longer retention makes due again hold no rule.
     let awaited = imported.range_of_due_blocks(path, node.cluster().clock().now_ms());
-    let importer = Importer { node, shared, path, awaited, of_trial: None };
+    let importer = Importer { node, shared, path, awaited, is_takeover: is_head_new, of_trial: None };
     if !is_head_new {
         importer.release_head();
     }
@@ -165,6 +165,8 @@ pub(super) struct Importer<'a> {
     pub(super) path: &'a Path,
     /// The time range of the blocks that rules wait for.
     pub(super) awaited: Option<Range<Timestamp>>,
+    /// Whether Prometheus has run since this node last did.
+    pub(super) is_takeover: bool,
     /// The times that a trial imports. Its Prometheus is still running.
     pub(super) of_trial: Option<RangeInclusive<Timestamp>>,
 }
@@ -179,6 +181,9 @@ impl Importer<'_> {
     pub(super) async fn import(&self, part: DirectoryPart) -> Result<ImportOutcome, TakeoverError> {
         if part == DirectoryPart::Head {
             let outcome = self.import_range(part, None, None).await;
+            if self.is_takeover {
+                self.node.rules().set_takeover(self.node.cluster().clock().now_ms());
+            }
             self.release_head();
             return outcome;
         }

@@ -123,7 +123,7 @@ pub(super) async fn import(node: &ApiHandle, shared: &Shared, replacement: &Repl
         let started_ms = *mark.started_ms.get_or_insert_with(|| node.cluster().clock().now_ms());
         identity::replace_json(data, Trial::MARK, &mark)?;
         let of_trial = Some(mark.history_ms.unwrap_or(0)..=started_ms);
-        let mut importer = Importer { node, shared, path, awaited: None, of_trial };
+        let mut importer = Importer { node, shared, path, awaited: None, is_takeover: false, of_trial };
         let of_head = importer.import_range(DirectoryPart::Head, None, None).await;
         // Only now, because Prometheus may have moved a part of its head into a block.
         importer.awaited = Imported::read(path, data)?.range_of_due_blocks(path, started_ms);

@@ -57,6 +57,8 @@ pub(super) struct Driver {
     lacks_room: bool,
     /// How many slots this driver has committed in which no rule was skipped or behind.
     complete_slots: u64,
+    /// Whether the state from before a takeover is gone.
+    has_taken_over: bool,
     /// When the evaluation of the current slot was first attempted.
     attempted_ms: Option<Timestamp>,
     sent: Sent,
@@ -98,6 +100,7 @@ impl Driver {
             overruns: 0,
             lacks_room: false,
             complete_slots: 0,
+            has_taken_over: false,
             attempted_ms: None,
             sent,
             cursors: Arc::new(cursors),
@@ -143,9 +146,11 @@ impl Driver {
 
     /// Evaluates the next slot if it is due. Otherwise waits for it, or for another order.
     async fn advance(&mut self, revision: u64, assignment: &Assignment) -> Result<(), CallError> {
+        self.drop_superseded_state(revision, assignment).await?;
         self.align(revision, assignment).await?;
         let observed = monitor::outages(&self.node, self.leader.workspace());
-        let outages = self.leader.evaluator().recovery.outages(&self.node, &self.leader, &observed).await?;
+        let mut outages = self.leader.evaluator().recovery.outages(&self.node, &self.leader, &observed).await?;
+        self.drop_superseded_outages(&mut outages);
         let now_ms = self.leader.now()?;
         let Some((sequence, last)) = self.read(|state| (state.sequence + 1, state.cursor)) else {
             // The cursor is committed before the first sample is written, so that a new leader knows where the group began.

@@ -61,6 +61,10 @@ impl Outage {
     /// Later than any clock, and small enough to add durations to.
     const ONGOING: Timestamp = Timestamp::MAX / 4;
 
+    pub(crate) const fn has_ended_by(self, time_ms: Timestamp) -> bool {
+        self.end_ms <= time_ms
+    }
+
     /// Whether this is the moment at which a node began to answer writes with 503. Any series can fall behind in the following
     /// [`SILENCE_MS_MAX`], and is then awaited. Other writes succeed meanwhile, so no slot is skipped.
     fn is_refusal(&self) -> bool {
