@@ -14,6 +14,7 @@ use bytes::Bytes;
 use clap::{Args, Subcommand};
 use model::Clock;
 use serde_json::{Value, json};
+use std::io::Write;
 
 /// The most events that one request returns.
 const PAGE_MAX: usize = 1000;
@@ -73,7 +74,14 @@ pub(super) async fn run(args: &CtlArgs, command: &AlertsArgs) -> Result<String, 
     let (caller, workspace) = (Caller::new(args)?, &command.workspace);
     let list = async |matchers: &[String]| -> Result<(String, Value), CtlError> {
         let data = get(&caller, workspace, "alerts", &parameters("filter", matchers)?).await?;
-        Ok((show::alerts(&decode::<Vec<_>>(&data)?), data))
+        let text = show::alerts(&decode::<Vec<_>>(&data)?);
+        let is_muted = |alert: &Value| alert["status"]["state"] == "suppressed";
+        if data.as_array().is_some_and(|alerts| alerts.iter().any(is_muted))
+            && let Some(external) = CallerView::read(&caller, workspace).await.external_alertmanagers()
+        {
+            writeln!(std::io::stderr().lock(), "warning: silenced and inhibited alerts still go to {external}")?;
+        }
+        Ok((text, data))
     };
     let (text, data) = match &command.command {
         None => list(&[]).await?,

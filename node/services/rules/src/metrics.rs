@@ -109,7 +109,7 @@ pub(crate) fn count_notifications(workspace: &str, alertmanager: Option<&str>, a
     let failed = if has_failed { alerts } else { 0 };
     counter!(NOTIFICATIONS_SENT, labels.clone()).increment(if alertmanager.is_some() { alerts } else { alerts - failed });
     counter!(NOTIFICATIONS_ERRORS, labels).increment(failed);
-    count_dropped_notifications(workspace, failed);
+    count_dropped_notifications(workspace, 0);
 }
 
 pub(crate) fn notification_labels(workspace: &str, alertmanager: Option<&str>) -> Vec<Label> {

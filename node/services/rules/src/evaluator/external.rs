@@ -43,6 +43,8 @@ pub(super) struct Queues {
     waiting: Mutex<BTreeMap<Key, Queue>>,
     /// When the last request failed, unless it succeeded.
     failed_at: Mutex<BTreeMap<Key, Instant>>,
+    /// The Alertmanagers that were last sent alerts.
+    targets: Mutex<Vec<Key>>,
     detours: Detours<Key>,
 }
 
@@ -52,11 +54,18 @@ impl Queues {
         self.waiting.lock().values().map(|queue| queue.alerts.len()).max().unwrap_or(0)
     }
 
-    /// Whether an Alertmanager has failed recently. Forgets older failures.
+    /// Whether alerts have recently reached nobody. Forgets older failures.
     pub(super) fn is_failing(&self) -> bool {
-        let mut failed_at = self.failed_at.lock();
-        failed_at.retain(|_, at| at.elapsed() < FAILURE_LIFETIME);
-        !failed_at.is_empty()
+        self.failed_at.lock().retain(|_, at| at.elapsed() < FAILURE_LIFETIME);
+        let failed: Vec<Key> = self.failed_at.lock().keys().cloned().collect();
+        failed.iter().any(|key| !self.has_working_replica(key))
+    }
+
+    /// Whether another Alertmanager of the same entry in the operator's file gets the alerts. Other entries may get other alerts.
+    fn has_working_replica(&self, key: &Key) -> bool {
+        let targets = self.targets.lock().clone();
+        let failed_at = self.failed_at.lock();
+        targets.iter().any(|other| other != key && key.1.is_some() && other.1 == key.1 && !failed_at.contains_key(other))
     }
 }
 
@@ -136,6 +145,7 @@ impl Sent {
         let targets = node.definitions.external_alertmanagers(leader.workspace(), &settings);
         // The failure of an Alertmanager that has been replaced no longer counts.
         leader.evaluator().external.failed_at.lock().retain(|key, _| targets.iter().any(|target| target.key() == *key));
+        *leader.evaluator().external.targets.lock() = targets.iter().map(|target| target.key()).collect();
         if targets.is_empty() || node.local.is_paused() {
             return;
         }
@@ -277,7 +287,11 @@ async fn drain(node: Arc<RulesHandle>, leader: Arc<Leader>, key: Key) {
             log.ruler(Level::Error, format_args!("Error sending alerts, count={alerts}, err={error}"), &[("alertmanager", url.as_str())]);
         }
         count_request(&node, id, &key, alerts, true);
-        leader.evaluator().external.failed_at.lock().insert(key.clone(), Instant::now());
+        let queues = &leader.evaluator().external;
+        queues.failed_at.lock().insert(key.clone(), Instant::now());
+        if !queues.has_working_replica(&key) {
+            metrics::count_dropped_notifications(id, alerts);
+        }
     }
 }
 
@@ -407,6 +421,18 @@ mod tests {
         assert_eq!([96, 100, 120, 135, 130].map(|time_ms| step(&mut sent, time_ms)), expected);
         assert_eq!(step(&mut Sent::after_failover(&rules, 110, 500), 500), (Some(Some(135)), None));
         assert_eq!(step(&mut Sent::after_failover(&rules, 90, 500), 500), (Some(None), Some(500 + UNCONFIRMED_SHOWN_MS)));
+    }
+
+    #[tokio::test]
+    async fn delivery_fails_exactly_if_all_alertmanagers_of_an_entry_fail() {
+        let keys = [Some(0), Some(0), Some(1), None, None].into_iter().enumerate().map(|(number, entry)| (number.to_string(), entry));
+        let keys: Vec<Key> = keys.collect();
+        for failed in 0..32 {
+            let queues = Queues { targets: Mutex::new(keys.clone()), ..Queues::default() };
+            let failing = (0..5).filter(|bit| failed >> bit & 1 == 1).map(|bit| (keys[bit].clone(), Instant::now()));
+            queues.failed_at.lock().extend(failing);
+            assert_eq!(queues.is_failing(), failed >= 3, "{failed:05b}");
+        }
     }
 
     #[test]
