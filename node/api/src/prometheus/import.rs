@@ -163,6 +163,8 @@ fn status(node: &ApiHandle, workspace: &Workspace) -> Result<Response, Failure> 
         "nowMs": now_ms,
         "retentionMs": retention_ms,
         "oldestMs": now_ms.saturating_sub(retention_ms).max(first_ms),
+        "lateMs": workspace.record.limits.late_window_ms.max(workspace.record.limits.out_of_order_window_ms),
+        "lacksHistory": node.replacement().report().import_warning.is_some(),
         "haDeduplication": workspace.record.service.ingest.ha_deduplication,
         "mergesReplicas": node.cluster().meta().get().level >= LEVEL_IMPORT_REPLICAS,
         "bodyBytesMax": BODY_BYTES_MAX,

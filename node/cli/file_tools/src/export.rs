@@ -1,23 +1,24 @@
 //! `flotilla tool export`: writes the response of streamed remote read as blocks or text.
 
 mod text;
+mod way_back;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
-use exchange::block::{BlockWriter, Meta, ulid};
+use exchange::block::{BlockWriter, ulid};
 use exchange::chunk::Encoding;
 use indicatif::HumanCount;
 use model::clock::SystemClock;
-use model::{Clock, Matcher, Timestamp};
+use model::{Clock, Matcher};
 use tokio::runtime::Runtime;
 
-use crate::DataDirectory;
 use crate::transfer::{
     self, ConnectionArgs, Merge, Progress, SelectionArgs, Series, Server, TimeRange, TransferError, day_name, day_of, io_error,
 };
 use text::TextOutput;
+use way_back::WayBack;
 
 /// Each selector is one stream, all are open at once, and servers limit the number of concurrent reads.
 const SELECTORS_MAX: usize = 8;
@@ -26,7 +27,7 @@ const SELECTORS_MAX: usize = 8;
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
     /// Directory for blocks, or file for text (- for standard output). A name that ends in .gz is compressed. --start is required,
-    /// unless this is the data directory of a Prometheus, which then gets all samples after its newest block.
+    /// unless this is the data directory of a Prometheus, which then gets all samples that were written since its newest block.
     #[arg(long, short, value_name = "PATH")]
     output: PathBuf,
     /// Format of the output.
@@ -92,7 +93,8 @@ fn export(args: &ExportArgs, runtime: &Runtime, progress: &Progress) -> Result<(
     let end_ms = *selection.end_ms.get_or_insert(now_ms);
     // An import of the blocks must find the same series.
     let server = args.connection.server(progress)?.omitting_external_labels(args.format == Format::Blocks);
-    let start_ms = selection.start_ms.map_or_else(|| end_of_blocks(&args.output, &server, runtime), Ok)?;
+    let way_back = args.is_into_prometheus().then(|| WayBack::plan(&args.output, &server, runtime)).transpose()?.unwrap_or_default();
+    let start_ms = selection.start_ms.or(way_back.start_ms).ok_or(TransferError::NoStart)?;
     selection.start_ms = Some(start_ms);
     let reader = Reader { server, runtime, progress, selectors: selection.selectors() };
     if reader.selectors.len() > SELECTORS_MAX {
@@ -100,7 +102,7 @@ fn export(args: &ExportArgs, runtime: &Runtime, progress: &Progress) -> Result<(
     }
     // No sample is more than minutes ahead of the clock.
     let days = day_of(start_ms)..=day_of(end_ms).min(day_of(now_ms) + 1);
-    let mut ranges: Vec<TimeRange> = days.map(|day| selection.range_on(day)).collect();
+    let mut ranges: Vec<TimeRange> = days.flat_map(|day| way_back.split(selection.range_on(day))).collect();
     progress.start(runtime);
     if args.format == Format::Blocks {
         return Ok((export_blocks(&reader, &ranges, &args.output)?, reader.server.has_gaps()));
@@ -112,18 +114,6 @@ fn export(args: &ExportArgs, runtime: &Runtime, progress: &Progress) -> Result<(
     let mut output = TextOutput::create(&args.output, args.format)?;
     reader.each_range(&ranges, |range| reader.read(range, |series| output.write(series)))?;
     Ok((output.finish()?, reader.server.has_gaps()))
-}
-
-/// Returns the time from which the Prometheus of `directory` has samples only in its write-ahead log. If a compaction makes it drop the
-/// log after all, the export then has those too.
-fn end_of_blocks(directory: &Path, server: &Server, runtime: &Runtime) -> Result<Timestamp, TransferError> {
-    let names = DataDirectory::list(directory).map_err(io_error(directory))?.blocks;
-    let blocks = names.iter().filter_map(|name| Meta::read(&directory.join(name)).ok());
-    if let Some(end_ms) = blocks.filter(|meta| meta.compaction.ends_head()).map(|meta| meta.max_time).max() {
-        return Ok(end_ms);
-    }
-    let status: serde_json::Value = runtime.block_on(server.get("import/status", &[]))?;
-    status["data"]["oldestMs"].as_i64().ok_or(TransferError::NoStart)
 }
 
 fn export_blocks(reader: &Reader<'_>, days: &[TimeRange], directory: &Path) -> Result<Counts, TransferError> {

@@ -99,8 +99,13 @@ pub(crate) enum TransferError {
     WhichShards { url: String, advice: &'static str, shards: Vec<String> },
     #[error("the time range is empty: it starts at {start} and ends at {end}")]
     EmptyRange { start: String, end: String },
-    #[error("--start is required, unless --output is the data directory of a Prometheus")]
+    #[error("--start is required, unless --output is the data directory of a Prometheus, and you may read import/status of the server")]
     NoStart,
+    #[error(
+        "the server has not imported all samples of Prometheus, and new blocks can make Prometheus drop those; export into another \
+         directory with --start, and move the blocks here when Prometheus has run for three hours"
+    )]
+    IncompleteHistory,
     #[error("an export takes at most {limit} selectors; combine them with a regular expression")]
     TooManySelectors { limit: usize },
     #[error("blocks cannot be written to standard output; name a directory")]
@@ -109,7 +114,7 @@ pub(crate) enum TransferError {
     QueryFile { path: PathBuf, cause: String },
     #[error("the servers differ")]
     Different,
-    #[error("nothing was compared, because neither server has targets, rules or samples at that time; check the URLs and --time")]
+    #[error("nothing was compared, because neither server has samples at that time; check the URLs and --time")]
     NothingCompared,
 }
 
