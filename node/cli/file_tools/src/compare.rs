@@ -88,7 +88,7 @@ fn compare(args: &CompareArgs, runtime: &Runtime, progress: &Progress) -> Result
     progress.restart(0, Some((names.len() + of_rules.len() + of_dashboards.len() + of_log.len()) as u64));
     progress.set_step("series".to_owned());
     for name in &names {
-        report.record("metrics", name, &pair.compare_metric(name, time_ms)?);
+        report.record(report::METRICS, name, &pair.compare_metric(name, time_ms)?);
         progress.add(1);
     }
     for (section, queries) in [("rule queries", of_rules), ("dashboards", of_dashboards), ("query log", of_log)] {

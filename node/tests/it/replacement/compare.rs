@@ -73,6 +73,7 @@ fn a_target_a_rule_and_an_alert_that_one_server_lacks_are_named() {
     for expected in ["DIFFERENT target http://127.0.0.1:", "DIFFERENT rule Paged", "firing on the first server, missing on the second"] {
         assert!(code == 1 && report.contains(expected), "{expected}: {report}");
     }
+    assert!(matches!(compare(&[&first.url, &first.url, "--time=30d"]), (1, report) if report.contains("nothing was compared")));
     let closed = format!("127.0.0.1:{}", free_ports(1));
     assert!(matches!(compare(&[&first.url, &closed]), (1, report) if report.contains(&closed)));
     assert!(compare(&[&first.url, &first.url, "--query-log", dir.path().join("a.rules").to_str().unwrap()]).1.contains("has no query"));

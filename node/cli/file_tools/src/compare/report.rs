@@ -8,6 +8,8 @@ use model::time::format_time;
 
 use crate::transfer::TransferError;
 
+/// The section for the stored samples.
+pub(super) const METRICS: &str = "metrics";
 /// The findings of one section that are printed.
 const FINDINGS_MAX: usize = 50;
 const FINDING_CHARS_MAX: usize = 1000;
@@ -79,12 +81,12 @@ impl Report {
         section.findings.extend(finding.filter(|_| is_listed).map(printable));
     }
 
-    /// Returns whether every check could be made, unless one has found a difference, or none had anything to compare.
+    /// Returns whether every check could be made, unless one has found a difference, or there were no samples to compare.
     pub(super) fn conclusion(&self) -> Result<bool, TransferError> {
         if self.sections.iter().any(|section| section.different > 0) {
             return Err(TransferError::Different);
         }
-        if self.sections.iter().all(|section| section.same + section.scrape_times == 0) {
+        if !self.sections.iter().any(|section| section.name == METRICS && section.same + section.scrape_times + section.unknown > 0) {
             return Err(TransferError::NothingCompared);
         }
         Ok(self.sections.iter().all(|section| section.unknown == 0))

@@ -18,6 +18,9 @@ const TELLING_SAMPLES_MIN: usize = 5;
 const TAKEOVER_MS: i64 = 120_000;
 /// A scrape itself changes some counts, such as those of connections and of requests in flight, by up to this much.
 const OBSERVED_COUNT_MAX: f64 = 3.0;
+/// Words in the names of such counts. Only they may differ while they are constant on both servers.
+const OBSERVED_WORDS: [&str; 12] =
+    ["flight", "conn", "queries", "requests", "goroutines", "threads", "fds", "filefd", "sock", "netstat", "procs", "appenders"];
 /// It measures the server as much as the target.
 pub(super) const SCRAPE_DURATION: &str = "scrape_duration_seconds";
 const SIDES: [&str; 2] = ["first", "second"];
@@ -123,7 +126,9 @@ fn distant_values(name: &str, both: &[Timeline; 2]) -> Option<String> {
     let [first, second] = [span(&both[0])?, span(&both[1])?];
     let gap = (second.start() - first.end()).max(first.start() - second.end());
     let is_count = name != "up" && both.iter().flat_map(Timeline::values).all(|sample| sample.value.fract() == 0.0);
-    if name == SCRAPE_DURATION || (is_count && gap <= OBSERVED_COUNT_MAX) {
+    let is_constant = first.start() == first.end() && second.start() == second.end();
+    let may_be_observed = !is_constant || OBSERVED_WORDS.iter().any(|word| name.contains(word));
+    if name == SCRAPE_DURATION || (is_count && may_be_observed && gap <= OBSERVED_COUNT_MAX) {
         return None;
     }
     // The values of a counter interleave, so any gap is real.
@@ -158,10 +163,11 @@ mod tests {
             let constant = |value| (0..9).map(|time_ms| (time_ms, ComparedSample { value, histogram: Vec::new() })).collect();
             distant_values(name, &values.map(constant)).is_some()
         };
-        assert_eq!(
-            [differs("m", [1.0, 0.0]), differs("up", [1.0, 0.0]), differs("m", [1.0, 5.0]), differs("m", [1.0, 0.9])],
-            [false, true, true, true]
-        );
+        assert!(!differs("in_flight", [1.0, 0.0]));
+        for (name, values) in [("flag", [1.0, 0.0]), ("replicas", [3.0, 6.0]), ("up", [1.0, 0.0]), ("fds", [1.0, 5.0]), ("fds", [1.0, 0.9])]
+        {
+            assert!(differs(name, values), "{name}");
+        }
     }
 
     #[test]
