@@ -4,6 +4,9 @@ import { test } from "./fixtures";
 
 const RULES = "groups: [{name: g, interval: 1s, rules: [{alert: A, expr: m, labels: {severity: critical}}, {alert: B, expr: m, for: 1h}]}]";
 
+// The page of the Alertmanager configuration gets a 404 while there is none.
+test.use({ expectedStatuses: /^404$/ });
+
 async function faintTexts(page: Page): Promise<string[]> {
   await expect(page.getByRole("heading", { level: 1 })).toBeVisible();
   await page.waitForLoadState("networkidle");
