@@ -132,7 +132,8 @@ fn a_spool_that_drains_slowly_delays_newer_scrapes_by_two_minutes() {
 #[ignore = "slow"]
 fn a_spool_that_the_ingestion_rate_never_admits_is_dropped_within_a_bound() {
     scenario::run(async |cluster| {
-        let (_targets, [one, two, three]) = Targets::start(cluster, 5_000, &[]).await;
+        let flags = ["--limits.out-of-order-window=0", "--limits.late-window=8m"];
+        let (_targets, [one, two, three]) = Targets::start(cluster, 5_000, &flags).await;
         // No scrape is as small as the burst.
         call(one, "PUT", "/workspaces/default/limits", r#"{"ingestion_rate": 1, "ingestion_burst_size": 1}"#).await.assert_status(200);
         two.kill();
@@ -140,8 +141,8 @@ fn a_spool_that_the_ingestion_rate_never_admits_is_dropped_within_a_bound() {
         cluster.sleep(2 * OUTAGE).await;
         futures::future::join(two.restart(), three.restart()).await;
         let ready_ms = cluster.now_ms();
-        cluster.eventually("the spool is empty", Duration::from_secs(3600), async || files(one).is_empty().then_some(())).await;
-        // The first rounds wait for 30 s, and those after two minutes for 300 s.
+        // Newer scrapes join the spool for two minutes, and all stay until the late window has passed.
+        cluster.eventually("the spool is empty", Duration::from_secs(660), async || files(one).is_empty().then_some(())).await;
         assert!(cluster.now_ms() - ready_ms > 420_000, "{} ms", cluster.now_ms() - ready_ms);
         assert!(one.metric(DROPPED).await > Some(0.0));
     });
