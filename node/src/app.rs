@@ -63,7 +63,10 @@ pub enum AppError {
         source: io::Error,
     },
     /// The data directory cannot be written.
-    #[error("cannot write to the data directory {}: {source}; choose another with --data", path.display())]
+    #[error("cannot write to the data directory {}: {source}; {}", path.display(), match source.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free some space or inodes on its volume",
+        _ => "choose another with --data",
+    })]
     DataDirectory {
         /// The directory.
         path: PathBuf,

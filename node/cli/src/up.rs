@@ -79,7 +79,7 @@ pub enum UpError {
 pub fn run(args: &UpArgs) -> Result<ExitCode, UpError> {
     let mut nodes = plan(args)?;
     // The nodes inherit the limit, and derive their budgets and threads from it.
-    plan::node_memory_bytes(args)?.map(base::config::Machine::limit_memory).transpose()?;
+    base::config::Machine::limit_memory(plan::node_memory_bytes(args)?)?;
     let config = plan::first_config(args)?;
     let uploads = Uploads::read(args, &config)?;
     let warnings = scraper::file::check(&config)?;

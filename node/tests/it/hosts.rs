@@ -1,6 +1,8 @@
 //! A node on hosts unlike the one that runs the tests: with many cores, with a system call filter, and without free inodes.
 
-use crate::support::{Caller, FLOTILLA, Node, Single, Up, caller, ctl, eventually, free_ports, get, metric_at, now_ms, run, series};
+use crate::support::{
+    Caller, FLOTILLA, Node, Server, Single, Up, caller, ctl, eventually, free_ports, get, metric_at, now_ms, run, series,
+};
 use reqwest::StatusCode;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -33,9 +35,10 @@ async fn c16_a_small_container_on_a_host_with_192_cores_has_few_threads_and_no_h
 }
 
 #[test]
-fn c16_the_nodes_of_a_local_cluster_share_the_memory_unless_a_budget_is_given() {
+fn c16_the_nodes_of_a_local_cluster_share_the_memory_unless_a_budget_needs_more() {
     let machine_bytes = base::config::Machine::read().memory_bytes;
-    for (flags, node_bytes) in [(&[][..], machine_bytes / 2), (&["--storage.memory=256MiB"], machine_bytes)] {
+    let large = format!("--storage.memory={}", machine_bytes / 3);
+    for (flags, node_bytes) in [(&[][..], machine_bytes / 2), (&["--query.memory=64MiB"], machine_bytes / 2), (&[&large], machine_bytes)] {
         let dir = tempfile::tempdir().unwrap();
         let up = Up::ready(2, &dir, flags);
         for port in [up.port, up.port + 2] {
@@ -84,4 +87,23 @@ async fn c12_a_volume_without_inodes_is_a_full_disk_until_some_are_free() {
     fs::remove_dir_all(&other).unwrap();
     eventually("the node is healthy", || ctl(&node.url, &["status"]).ok().filter(|status| status["verdict"] == "healthy"));
     assert_serves(&node.url).await;
+}
+
+#[tokio::test]
+#[ignore = "needs user namespaces"]
+async fn a_trial_takes_no_lack_of_inodes_for_a_lack_of_space() {
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_ports(3);
+    fs::write(dir.path().join("prometheus.yml"), "").unwrap();
+    let mut command = Command::new("unshare");
+    let script = r#"mkdir data small && mount -t tmpfs -o size=1g,nr_inodes=400 none small && exec "$@""#;
+    command.current_dir(&dir).args(["--map-root-user", "--mount", "sh", "-c", script, "sh", FLOTILLA, "prometheus", "--data=small/trial"]);
+    command.arg(format!("--trial={port}")).arg(format!("--rpc.listen-address=127.0.0.1:{}", port + 1));
+    let _node = Node::serving(Server::spawn(command.arg(format!("--web.listen-address=127.0.0.1:{}", port + 2))), port);
+
+    let status = eventually("the status has the limit", || {
+        get(port, "/cluster/status").filter(|(_, status)| status.contains("The size limit of the trial"))
+    })
+    .1;
+    assert!(status.contains("The size limit of the trial is 256.00 MiB"), "{status}");
 }

@@ -88,12 +88,16 @@ pub(super) fn first_config(args: &UpArgs) -> Result<Config, PlanError> {
     Ok(Config::load(&lay_out(args, 1).1, &args.file)?.0)
 }
 
-/// Returns the memory of each node if they have to share the machine's, which they do unless a budget is configured.
-pub(super) fn node_memory_bytes(args: &UpArgs) -> Result<Option<u64>, PlanError> {
-    let effective = Config::load(&lay_out(args, 1).1, &args.file)?.1;
-    let is_shared = effective.is_default(&settings::STORAGE_MEMORY) && effective.is_default(&settings::QUERY_MEMORY);
+/// Returns the memory of each node: an equal part of the machine's, or more if the configured budgets need it.
+pub(super) fn node_memory_bytes(args: &UpArgs) -> Result<u64, PlanError> {
+    let (config, effective) = Config::load(&lay_out(args, 1).1, &args.file)?;
+    let given = |setting, bytes: u64| if effective.is_default(setting) { 0 } else { bytes };
+    // The default budget of storage is a quarter of the memory, and that of queries more than half.
+    let for_storage_bytes = given(&settings::STORAGE_MEMORY, config.storage.memory_bytes).saturating_mul(4);
+    let for_queries_bytes = given(&settings::QUERY_MEMORY, config.query.memory_bytes).saturating_mul(2);
     let machine_bytes = Machine::read().memory_bytes;
-    Ok(is_shared.then(|| (machine_bytes / u64::from(args.nodes)).max(NODE_MEMORY_BYTES_MIN).min(machine_bytes)))
+    let part_bytes = (machine_bytes / u64::from(args.nodes)).max(NODE_MEMORY_BYTES_MIN);
+    Ok(part_bytes.max(for_storage_bytes).max(for_queries_bytes).min(machine_bytes))
 }
 
 fn flags_set_by_up(args: &UpArgs) -> Vec<Problem> {

@@ -25,6 +25,8 @@ pub struct DiskState {
     is_full: AtomicBool,
     /// Free bytes of the disk, as measured last; none yet if [`u64::MAX`].
     free_bytes: AtomicU64,
+    /// Set while that number is lowered for a lack of inodes.
+    lacks_inodes: AtomicBool,
     /// Set while half of the reserve is spent too: what leaders elsewhere append is refused as well. What was proposed before disks were
     /// full is taken until then, so that it commits and nobody has to wait for it to read.
     reserve_spent: Arc<AtomicBool>,
@@ -40,7 +42,7 @@ impl DiskState {
     /// Creates the state of a disk that has not been measured. Raft reads `reserve_spent` too.
     #[must_use]
     pub fn new(reserve_spent: Arc<AtomicBool>) -> Self {
-        Self { is_full: AtomicBool::new(false), free_bytes: AtomicU64::new(u64::MAX), reserve_spent }
+        Self { is_full: AtomicBool::new(false), free_bytes: AtomicU64::new(u64::MAX), lacks_inodes: AtomicBool::new(false), reserve_spent }
     }
 
     /// Records a measurement. Returns whether it has changed [`Self::is_full`].
@@ -49,6 +51,17 @@ impl DiskState {
         self.reserve_spent.store(free_bytes < reserve_bytes / 2, Ordering::Relaxed);
         let is_full = free_bytes < reserve_bytes;
         is_full != self.is_full.swap(is_full, Ordering::Relaxed)
+    }
+
+    /// Records whether the next measurement is lowered for a lack of inodes.
+    pub fn set_lacks_inodes(&self, lacks_inodes: bool) {
+        self.lacks_inodes.store(lacks_inodes, Ordering::Relaxed);
+    }
+
+    /// Whether [`Self::free_bytes`] is lowered for a lack of inodes. Deleting samples then does not help.
+    #[must_use]
+    pub fn lacks_inodes(&self) -> bool {
+        self.lacks_inodes.load(Ordering::Relaxed)
     }
 
     /// Whether the disk has less free space than its reserve.

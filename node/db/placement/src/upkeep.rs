@@ -145,6 +145,7 @@ pub fn disk(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
             // A file system that makes inodes as it needs them reports none at all.
             let free_inodes = (volume.f_files > 0).then_some(volume.f_favail);
             let usable_bytes = cluster::disk::usable_bytes(free_bytes, free_inodes, reserve_bytes);
+            node.cluster().disk_state().set_lacks_inodes(usable_bytes < free_bytes);
             metrics::set_disk(usable_bytes, usable_bytes < reserve_bytes);
             if node.cluster().disk_state().record(usable_bytes, reserve_bytes) {
                 if !node.cluster().disk_state().is_full() {

@@ -207,11 +207,7 @@ impl HttpClient {
     async fn exchange(&self, request: Request<reqwest::Body>, on_progress: impl Fn() + Sync) -> Result<Response<Bytes>, ClientError> {
         let proxy = self.proxy.as_deref().filter(|proxy| service::is_proxied(proxy, request.uri().host()));
         let answered = async {
-            let answer = self.inner.execute(request.try_into().map_err(failed)?).await.map_err(failed);
-            let answer = match proxy {
-                Some(proxy) => service::check_proxied(proxy, answer)?,
-                None => answer?,
-            };
+            let answer = self.inner.execute(request.try_into().map_err(failed)?).await.map_err(failed)?;
             on_progress();
             let (head, body) = Response::from(answer).into_parts();
             let (mut body, mut bytes) = (Limited::new(body, self.answer_bytes_max), Vec::new());
@@ -220,7 +216,7 @@ impl HttpClient {
                     if e.is::<LengthLimitError>() {
                         ClientError::TooLong(self.answer_bytes_max)
                     } else {
-                        ClientError::NoAnswer(e.to_string())
+                        ClientError::NoAnswer(format!("the response with status {} breaks off: {}", head.status, causes(&*e)))
                     }
                 })?;
                 bytes.extend_from_slice(frame.data_ref().map_or(&[], |data| &data[..]));
@@ -228,7 +224,11 @@ impl HttpClient {
             }
             Ok(Response::from_parts(head, bytes.into()))
         };
-        tokio::time::timeout(self.timeout, answered).await.map_err(|_| ClientError::Timeout(self.timeout))?
+        let answer = tokio::time::timeout(self.timeout, answered).await.map_err(|_| ClientError::Timeout(self.timeout))?;
+        match proxy {
+            Some(proxy) => service::check_proxied(proxy, answer),
+            None => answer,
+        }
     }
 
     /// Asks for `url` with parameters and without a body.

@@ -62,7 +62,14 @@ pub(super) async fn run(node: &ApiHandle, replacement: &Replacement) {
 fn room_bytes(node: &ApiHandle) -> u64 {
     let config = node.cluster().config();
     let used_bytes = StoredSize::of(node.storage(), &config.scrape.workspace).bytes();
-    used_bytes.saturating_add(node.cluster().disk_state().free_bytes()).saturating_sub(config.storage.min_free_bytes)
+    used_bytes.saturating_add(free_bytes(node)).saturating_sub(config.storage.min_free_bytes)
+}
+
+/// A lack of inodes is no reason to delete samples.
+fn free_bytes(node: &ApiHandle) -> u64 {
+    let disk = node.cluster().disk_state();
+    let free_bytes = disk.free_bytes();
+    if disk.lacks_inodes() { u64::MAX } else { free_bytes }
 }
 
 /// Returns why the limit is not applied, if it is not.
@@ -80,7 +87,7 @@ async fn enforce(node: &ApiHandle, limit_bytes: u64) -> Option<String> {
 
 /// Returns why the limit cannot keep the volume from filling, if it cannot.
 fn shortfall(node: &ApiHandle, used_bytes: u64, limit_bytes: u64) -> Option<&'static str> {
-    let room_bytes = node.cluster().disk_state().free_bytes().saturating_sub(node.cluster().config().storage.min_free_bytes);
+    let room_bytes = free_bytes(node).saturating_sub(node.cluster().config().storage.min_free_bytes);
     match limit_bytes.checked_sub(used_bytes) {
         None => Some("The days of the last three hours are never deleted."),
         Some(left_bytes) if left_bytes > room_bytes => Some(

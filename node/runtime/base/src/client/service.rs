@@ -3,7 +3,9 @@
 use super::{ClientError, HttpClient, Trust, builder};
 use crate::config::ProxyConfig;
 use crate::tls::provider;
-use reqwest::{Proxy, Response, StatusCode};
+use axum::http::Response;
+use bytes::Bytes;
+use reqwest::{Proxy, StatusCode};
 use rustls::{ClientConfig, RootCertStore};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -65,7 +67,7 @@ pub(super) fn is_proxied(proxy: &ProxyConfig, host: Option<&str>) -> bool {
 }
 
 /// Names the proxy in a failure. Its demand for credentials is no answer of the service.
-pub(super) fn check_proxied(proxy: &ProxyConfig, answer: Result<Response, ClientError>) -> Result<Response, ClientError> {
+pub(super) fn check_proxied(proxy: &ProxyConfig, answer: Result<Response<Bytes>, ClientError>) -> Result<Response<Bytes>, ClientError> {
     let cause = match answer {
         Ok(answer) if answer.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED => "proxy authorization required".to_owned(),
         Err(ClientError::NoAnswer(cause) | ClientError::ConnectionRefused(cause)) => cause,

@@ -45,6 +45,10 @@ impl ProxyConfig {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let url = Url::parse(text).ok().filter(|url| url.scheme() == "http" && url.path() == "/" && url.query().is_none())?;
+        // The rest of a password with an unescaped `#`.
+        if url.fragment().is_some() {
+            return None;
+        }
         let address = Address::parse_dialable(&format!("{}:{}", url.host_str()?, url.port_or_known_default()?)).ok()?;
         let user = format!("{}:{}", url.username(), url.password().unwrap_or_default());
         let credentials = (user != ":").then(|| SecretText::new(percent_decode_str(&user).decode_utf8_lossy().into_owned()));
@@ -162,7 +166,14 @@ mod tests {
         let parsed = proxy("http://u:hunter%402@Proxy.example/").unwrap().unwrap();
         assert!(!format!("{parsed:?}").contains("hunter"));
         assert_eq!((parsed.address, parsed.credentials.unwrap().expose()), (Address::new("proxy.example", 80), "u:hunter@2"));
-        for text in ["proxy:3128", "https://u:hunter2@proxy", "socks5://proxy:1080", "http://proxy/path", "http://proxy:99999"] {
+        for text in [
+            "proxy:3128",
+            "https://u:hunter2@proxy",
+            "socks5://proxy:1080",
+            "http://proxy/path",
+            "http://proxy:99999",
+            "http://u:1#2@proxy",
+        ] {
             assert_eq!(proxy(text), Err(ValueError::ProxyUrl), "{text}");
         }
     }

@@ -118,7 +118,7 @@ pub enum ValueError {
     #[error("the value is not an http:// or https:// URL")]
     SecretUrl,
     /// Not the URL of a proxy. The text is not shown because it may contain a password.
-    #[error("the value is not a URL of the form http://[USER:PASSWORD@]HOST:PORT")]
+    #[error("the value is not a URL of the form http://[USER:PASSWORD@]HOST:PORT; percent-encode special characters in the password")]
     ProxyUrl,
     /// Not a pattern for hosts.
     #[error("{text:?} is not a host name, *.DOMAIN or *")]
