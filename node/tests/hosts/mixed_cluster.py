@@ -26,7 +26,7 @@ QUERIES = [
     "quantile(0.9, deriv(value[10m]))",
     "histogram_sum(sum(rate(latency[5m])))",
     "histogram_quantile(0.9, sum by (kind) (rate(latency[5m])))",
-    "limitk(7, value) * 0",
+    "topk(7, value)",
 ]
 
 
@@ -61,7 +61,7 @@ class Cluster:
 
     @contextlib.contextmanager
     def running(self, binaries):
-        common = ["serve", "--log.level=error", "--self-metrics.interval=0", "--cluster.initial-shards=2", "--cluster.heartbeat=1s"]
+        common = ["serve", "--log.level=error", "--self-metrics.interval=0", "--cluster.initial-shards=2"]
         common += ["--limits.late-window=2h", "--initial-nodes=" + ",".join(f"127.0.0.1:{port}" for port in self.rpc)]
         processes = []
         try:
@@ -80,13 +80,17 @@ class Cluster:
         command = [self.client, "ctl", f"--url=http://127.0.0.1:{self.http[0]}", "--json", *map(str, arguments)]
         return json.loads(subprocess.run(command, capture_output=True, check=True).stdout)
 
+    def leaders(self):
+        return {shard["id"]: shard["leader"] for shard in self.ctl("shards") if shard["workspace"] == "default"}
+
     def shards(self):
-        return [shard["shard"] for shard in self.ctl("shards") if shard["workspace"] == "default"]
+        return sorted(wait_for("the shards", self.leaders))
 
     def lead(self, node):
-        store = next(found["storeId"] for found in self.ctl("nodes") if found["name"] == f"n{node}")
+        store = next(found["id"] for found in self.ctl("nodes") if found["name"] == f"n{node}")
         for shard in self.shards():
-            wait_for("the transfer of leadership", lambda shard=shard: [self.ctl("leader", shard, store)])
+            wait_for("the preference", lambda shard=shard: [self.ctl("leader", shard, f"--to={store}")])
+        wait_for("the transfer of leadership", lambda: set(self.leaders().values()) == {store})
 
     def digest(self, shard):
         def at_one_index():
