@@ -21,6 +21,7 @@ const OBSERVED_COUNT_MAX: f64 = 3.0;
 /// Words in the names of such counts. Only they may differ while they are constant on both servers.
 const OBSERVED_WORDS: [&str; 12] =
     ["flight", "conn", "queries", "requests", "goroutines", "threads", "fds", "filefd", "sock", "netstat", "procs", "appenders"];
+const SETTING_SUFFIXES: [&str; 4] = ["_enabled", "_limit", "_max", "_up"];
 /// It measures the server as much as the target.
 pub(super) const SCRAPE_DURATION: &str = "scrape_duration_seconds";
 const SIDES: [&str; 2] = ["first", "second"];
@@ -106,7 +107,7 @@ impl Separation {
             };
             Some(format!("the {} server lacks the samples from {} on", SIDES[1 - side], format_time(start_ms?)))
         });
-        hole.or_else(|| distant_values(name, &separate))
+        hole.or_else(|| distant_values(name, &separate)).or_else(|| distant_values(name, &last_of_flags(&separate)?))
     }
 }
 
@@ -115,6 +116,13 @@ fn first_hole(own: &Timeline, other: &Timeline, takeover_ms: Timestamp) -> Optio
     let times: Vec<Timestamp> = own.keys().copied().collect();
     let is_hole = |run: &&[Timestamp]| other.range(run[0]..=run[SCRAPES_BETWEEN_MAX].max(takeover_ms)).next().is_none();
     times.windows(SCRAPES_BETWEEN_MAX + 1).find(is_hole).map(|run| run[0])
+}
+
+/// Returns the last samples if all values are 0 or 1. Such series can differ for a long time, although both have had either value.
+fn last_of_flags(both: &[Timeline; 2]) -> Option<[Timeline; 2]> {
+    let is_flag = both.iter().flat_map(Timeline::values).all(|sample| sample.value == 0.0 || sample.value == 1.0);
+    let last = |timeline: &Timeline| timeline.clone().into_iter().rev().take(2 * TELLING_SAMPLES_MIN).collect();
+    is_flag.then(|| both.each_ref().map(last))
 }
 
 /// Describes values that are further apart between the servers than they vary on either.
@@ -127,8 +135,10 @@ fn distant_values(name: &str, both: &[Timeline; 2]) -> Option<String> {
     let gap = (second.start() - first.end()).max(first.start() - second.end());
     let is_count = name != "up" && both.iter().flat_map(Timeline::values).all(|sample| sample.value.fract() == 0.0);
     let is_constant = first.start() == first.end() && second.start() == second.end();
-    let may_be_observed = !is_constant || OBSERVED_WORDS.iter().any(|word| name.contains(word));
-    if name == SCRAPE_DURATION || (is_count && may_be_observed && gap <= OBSERVED_COUNT_MAX) {
+    let is_setting = SETTING_SUFFIXES.iter().any(|suffix| name.ends_with(suffix));
+    let may_be_observed = !is_constant || (!is_setting && OBSERVED_WORDS.iter().any(|word| name.contains(word)));
+    // The value of the latter is the time of an evaluation.
+    if name == SCRAPE_DURATION || name == "ALERTS_FOR_STATE" || (is_count && may_be_observed && gap <= OBSERVED_COUNT_MAX) {
         return None;
     }
     // The values of a counter interleave, so any gap is real.
@@ -163,10 +173,23 @@ mod tests {
             let constant = |value| (0..9).map(|time_ms| (time_ms, ComparedSample { value, histogram: Vec::new() })).collect();
             distant_values(name, &values.map(constant)).is_some()
         };
-        assert!(!differs("in_flight", [1.0, 0.0]));
+        assert!(!differs("in_flight", [1.0, 0.0]) && !differs("ALERTS_FOR_STATE", [100.0, 159.0]));
+        assert!(differs("requests_enabled", [1.0, 0.0]) && differs("threads_max", [2.0, 5.0]));
         for (name, values) in [("flag", [1.0, 0.0]), ("replicas", [3.0, 6.0]), ("up", [1.0, 0.0]), ("fds", [1.0, 5.0]), ("fds", [1.0, 0.9])]
         {
             assert!(differs(name, values), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_flag_differs_once_its_last_ten_values_do() {
+        let separation = Separation { from_ms: Some(0), ..Separation::default() };
+        let flag = |zeros: i64| {
+            (0..40).map(|scrape| (scrape, ComparedSample { value: f64::from(scrape < 40 - zeros), histogram: Vec::new() })).collect()
+        };
+        for zeros in 0..=40 {
+            assert_eq!(separation.real_difference("pg_up", [flag(0), flag(zeros)]).is_some(), zeros >= 10, "{zeros}");
+            assert_eq!(separation.real_difference("pg_up", [flag(zeros), flag(zeros + 1)]), None, "{zeros}");
         }
     }
 
