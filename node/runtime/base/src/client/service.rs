@@ -4,6 +4,7 @@ use super::{ClientError, HttpClient, Trust, builder};
 use crate::config::ProxyConfig;
 use crate::tls::provider;
 use axum::http::Response;
+use axum::http::header::CONTENT_TYPE;
 use bytes::Bytes;
 use reqwest::{Proxy, StatusCode};
 use rustls::{ClientConfig, RootCertStore};
@@ -66,12 +67,39 @@ pub(super) fn is_proxied(proxy: &ProxyConfig, host: Option<&str>) -> bool {
     host.is_some_and(|host| !proxy.bypass.iter().any(|pattern| pattern.matches(host)))
 }
 
-/// Names the proxy in a failure. Its demand for credentials is no answer of the service.
+/// Names the proxy in a failure. Its refusal is no answer of the service, which never refuses with a web page.
 pub(super) fn check_proxied(proxy: &ProxyConfig, answer: Result<Response<Bytes>, ClientError>) -> Result<Response<Bytes>, ClientError> {
     let cause = match answer {
         Ok(answer) if answer.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED => "proxy authorization required".to_owned(),
+        Ok(answer) if is_refusal_page(&answer) => format!("the request was refused with status {}", answer.status()),
         Err(ClientError::NoAnswer(cause) | ClientError::ConnectionRefused(cause)) => cause,
         other => return other,
     };
     Err(ClientError::NoAnswer(format!("through the proxy {} of --egress.service-proxy: {cause}", proxy.address)))
+}
+
+fn is_refusal_page(answer: &Response<Bytes>) -> bool {
+    let is_page = answer.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"));
+    is_page && matches!(answer.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_names_the_proxy_unless_it_has_the_format_of_a_service() {
+        let proxy = ProxyConfig::parse("http://proxy:1").unwrap();
+        for (status, kind, is_of_proxy) in [
+            (407, "", true),
+            (401, "text/html", true),
+            (403, "text/html; a=b", true),
+            (403, "application/xml", false),
+            (200, "text/html", false),
+        ] {
+            let answer = Response::builder().status(status).header(CONTENT_TYPE, kind).body(Bytes::new()).unwrap();
+            let checked = check_proxied(&proxy, Ok(answer));
+            assert_eq!(checked.is_err_and(|error| error.to_string().contains("proxy:1")), is_of_proxy, "{status} {kind}");
+        }
+    }
 }
