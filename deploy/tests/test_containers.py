@@ -76,7 +76,11 @@ class Containers(unittest.TestCase):
         docker("exec", container, "grep", "--quiet", "BEGIN CERTIFICATE", "/etc/ssl/certs/ca-certificates.crt")
         for text in ["rocksdb/LICENSE.Apache", "snappy/COPYING", "zlib: LICENSE", "GCC RUNTIME LIBRARY EXCEPTION"]:
             docker("exec", container, "grep", "--quiet", text, "/usr/share/doc/flotilla/THIRD_PARTY_LICENSES")
-        docker("exec", container, "flotilla", "ctl", "debug", "bundle", "--seconds=1", "--output=/data/bundle.tar.gz")
+        with self.subTest("profiles need no writable root"):
+            bundle = docker("exec", container, "flotilla", "ctl", "debug", "bundle", "--seconds=1", "--output=/data/bundle.tar.gz", check=False)
+            if "without profilers" in bundle.stderr:
+                self.skipTest("needs the optimized binary")
+            self.assertEqual(bundle.returncode, 0, bundle.stderr)
         self.assertNotIn("CA certificates", docker("logs", container).stderr)
         docker("stop", "--timeout=60", container)
         self.assertEqual(docker("wait", container).stdout.strip(), "0")
