@@ -1,5 +1,6 @@
 //! The routes, users and metrics that only `flotilla prometheus` has. The tasks behind them belong to the process.
 
+pub(crate) mod changes;
 pub mod gauges;
 pub mod notes;
 pub mod web_guard;

@@ -7,6 +7,7 @@ use crate::access::{self, Refusal, Trail};
 use crate::http::asker::{OverTls, Pause};
 use crate::http::encoding;
 use crate::http::error::plain;
+use crate::replacement::changes::missing_flag;
 use crate::routes::{self, Endpoint, PrometheusEndpoint, ReadEndpoint, Route};
 use crate::{ApiHandle, health, metrics, otlp};
 use axum::Router;
@@ -88,21 +89,6 @@ pub fn build(shared: Shared) -> Router {
         router = router.route(path, methods.merge(options(handler)));
     }
     router.fallback(fallback).with_state(shared)
-}
-
-/// Returns the flag that a node with the command line of Prometheus lacks for a request.
-pub(crate) fn missing_flag(changes: Changes, route: &Route, method: &Method) -> Option<&'static str> {
-    match route.endpoint {
-        Endpoint::RemoteWrite => (!changes.remote_write).then_some("--web.enable-remote-write-receiver"),
-        Endpoint::Otlp(_) => (!changes.otlp).then_some("--web.enable-otlp-receiver"),
-        Endpoint::ReloadConfiguration => (!changes.reload).then_some("--web.enable-lifecycle"),
-        // It checks --web.enable-quit itself.
-        Endpoint::Quit => None,
-        // These check --web.enable-admin-api themselves.
-        _ if route.path.contains("/admin/tsdb/") || route.path.contains("/undo/deletes/") => None,
-        _ if method.is_safe() || route.action.is_none_or(auth::Action::is_read) => None,
-        _ => Some("access control, or --auth=off to allow all changes to anyone"),
-    }
 }
 
 fn preflight(shared: &Shared, is_read_api: bool, request: &Request<Body>) -> Response {
