@@ -51,6 +51,8 @@ pub(super) struct Control {
 impl Control {
     /// Starts the stores of the plan.
     pub(super) fn new(plan: Plan, directory: &Path, keep_trace: bool) -> Result<Self, String> {
+        // A process that was killed leaves its directory to the next one with its ID.
+        let _ = std::fs::remove_dir_all(directory);
         let requests = Requests::new(&plan);
         let alerts = plan.has_alerts.then(|| Alerts::new(plan.stores));
         let scrapes = plan.has_scrapes.then(|| Scrapes::new(plan.stores, directory)).transpose()?;
