@@ -92,8 +92,8 @@ impl NodeService {
             restrictions: self.node.cluster().copies().bits(),
             started: self.node.cluster().started(),
             conditions: storage::conditions::own(self.node.storage()),
-            stopped: cluster::availability::report(self.node.cluster()),
-            progress: Some((&self.node.cluster().progress().report()).into()),
+            stopped: cluster::monitor::stopped_replicas(self.node.cluster()),
+            progress: Some(self.node.cluster().health().report().into()),
             padding: request.padding.clone(),
         })
     }

@@ -6,7 +6,7 @@
 //! readers                Head, then Index, in short read sections; parts through a view of the store
 //! ```
 //!
-//! Locks are always taken in that order. The result of apply depends on the log alone (`invariants.md` C1): never on what a checkpoint
+//! `locks` has the order of all locks. The result of apply depends on the log alone (`invariants.md` C1): never on what a checkpoint
 //! flushed, on which series left the head, or on a clock.
 
 mod active;
@@ -15,6 +15,7 @@ pub mod changes;
 mod checkpoint;
 mod cold;
 mod compact;
+mod components;
 mod continuing;
 mod damage;
 mod delete;
@@ -27,7 +28,9 @@ mod import;
 mod inherit;
 mod integrity;
 pub(crate) mod judge;
+pub(crate) mod locks;
 mod memory;
+mod readers;
 mod repair;
 mod returns;
 mod sample;
@@ -67,16 +70,16 @@ use crate::entry::{RulesVersion, Twin};
 use crate::error::StoreError;
 use crate::head::Head;
 use crate::postings::Index;
-use crate::resolve::RefusedSeries;
-use crate::state::{Cold, ENDED_MS, Replicated, Tombstones};
+use crate::state::{ENDED_MS, Replicated, Tombstones};
 use crate::store::{Day, ShardStore, SliceCache};
 use crate::view::TimeRange;
 use bytes::Bytes;
+use components::{Checkpoints, Journal, LeaderState, Removals, SinceCheckpoint};
+use locks::{HEAD, INDEX, Mutex, RwLock, STATE};
 use model::{Generation, LogPoint, ShardId, Timestamp};
-use parking_lot::{Mutex, RwLock};
-use std::collections::BTreeMap;
+use readers::Readers;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use told::Told;
 
 /// Time between two entries that let idle series leave the head.
@@ -88,102 +91,20 @@ pub struct Shard {
     pub(crate) id: ShardId,
     pub(crate) config: ShardConfig,
     store: RwLock<ShardStore>,
-    /// How often the data was replaced as a whole.
-    pub(crate) incarnation: AtomicU64,
-    pub(crate) replicated: Mutex<Replicated>,
+    pub(crate) replicated: Mutex<Replicated, STATE>,
     /// What of it others ask for.
     told: Told,
-    /// When which time was written; a lock of its own, never held with another.
-    changes: Mutex<Changes>,
-    pub(crate) head: RwLock<Head>,
-    pub(crate) index: RwLock<Index>,
-    /// Taken to open a view and to flip a checkpoint, so that a view sees the manifest before or after it.
-    pub(crate) views: Mutex<Views>,
-    since_checkpoint: Mutex<SinceCheckpoint>,
-    /// Chunks that parts list by now, waiting for readers with older views. Taken before `head`.
-    listed: Mutex<Vec<checkpoint::Listed>>,
-    checkpointing: Mutex<()>,
-    /// Held for writing while the manifest and the head disagree on which chunks parts hold. Taken after `checkpointing`, before the others.
-    listing: RwLock<()>,
-    /// Held for reading by whoever walks the slots of the head in several sections, so that no series changes its slot meanwhile.
-    pub(crate) slots_pinned: RwLock<()>,
-    /// What the log says of days that are over; follows the log, but is no part of the state.
-    digests: Mutex<digest::Digests>,
-    /// Stored samples that late ones are compared with. Only apply takes it, after `head`.
+    pub(crate) head: RwLock<Head, HEAD>,
+    pub(crate) index: RwLock<Index, INDEX>,
+    /// Stored samples that late ones are compared with.
     slices: Mutex<SliceCache>,
-    /// No other lock is taken while it is held.
-    pub(crate) refused: Mutex<RefusedSeries>,
-    /// Work that imports have left. No other lock is taken while it is held.
-    imports: Mutex<import::ImportLoad>,
-    /// What the leader has seen of standby HA replicas. Taken before `head`, and never with `replicated`.
-    suspects: Mutex<unmatched::Suspects>,
-    /// How far series without samples are freed. Taken after `replicated`.
-    cleanup: Mutex<forget::Cleanup>,
-    /// The cold days as the checkpoint in force has them. No other lock is taken while it is held.
-    durable_cold: Mutex<Cold>,
-    /// The last entry whose deletes [`Shard::clean_tombstones`] was asked to carry out.
-    cleaned_until: AtomicU64,
-    /// The last entry since the start that has made expired days visible again.
-    revealed_index: AtomicU64,
-    /// See [`Shard::limit_metadata`].
-    metadata_bytes_max: AtomicU64,
-    /// Entry time of the last `EvictIdle`, for the leader that proposes the next.
-    last_evict_ms: AtomicI64,
-    /// The newest sample there was at that entry.
-    last_evict_newest_ms: AtomicI64,
-    /// See [`Shard::early_evictions`].
-    early_evictions: AtomicU64,
+    pub(crate) readers: Readers,
+    checkpoints: Checkpoints,
+    journal: Journal,
+    removals: Removals,
+    pub(crate) leader: LeaderState,
     /// Set when apply stopped half-way through an entry: nothing may be made durable from then on.
     halted: AtomicBool,
-}
-
-/// The views that readers hold, by the number of checkpoints flipped before each was opened.
-#[derive(Debug, Default)]
-pub(crate) struct Views {
-    pub(crate) flips: u64,
-    held: BTreeMap<u64, u32>,
-    pub(crate) id_limit: IdLimit,
-}
-
-impl Views {
-    pub(crate) fn hold(&mut self) -> u64 {
-        *self.held.entry(self.flips).or_default() += 1;
-        self.flips
-    }
-
-    pub(crate) fn release(&mut self, flips: u64) {
-        if let Some(count) = self.held.get_mut(&flips) {
-            *count -= 1;
-            if *count == 0 {
-                self.held.remove(&flips);
-            }
-        }
-    }
-
-    /// Whether every view that is held was opened after flip number `flip`.
-    fn all_opened_since(&self, flip: u64) -> bool {
-        self.held.keys().next().is_none_or(|oldest| *oldest >= flip)
-    }
-}
-
-/// What a replay would have to do, at least.
-#[derive(Clone, Copy, Debug, Default)]
-struct SinceCheckpoint {
-    log_bytes: u64,
-    samples: u64,
-    entries: u64,
-    /// Samples accepted and series sealed: what a checkpoint would save beside log that says nothing.
-    changes: u64,
-    /// Estimated replay time of imports. Their samples are not in `samples`, because most are never decoded.
-    import_replay: std::time::Duration,
-    /// Whether many series that were evicted early can leave the head only after a checkpoint.
-    blocks_eviction: bool,
-    /// Whether a checkpoint would let expired or forgotten data leave the disk.
-    frees_space: bool,
-    /// Whether a day has become cold, so that a checkpoint would release it.
-    has_cold_day: bool,
-    /// Entry time of the checkpoint.
-    time_ms: Timestamp,
 }
 
 impl Shard {
@@ -196,31 +117,16 @@ impl Shard {
             id: store.identity().shard,
             config,
             store: RwLock::new(store.clone()),
-            incarnation: AtomicU64::new(0),
             replicated: Mutex::default(),
             told: Told::default(),
-            changes: Mutex::default(),
             head: RwLock::default(),
             index: RwLock::default(),
-            views: Mutex::default(),
-            since_checkpoint: Mutex::default(),
-            listed: Mutex::default(),
-            checkpointing: Mutex::default(),
-            listing: RwLock::default(),
-            slots_pinned: RwLock::default(),
-            digests: Mutex::default(),
-            imports: Mutex::default(),
-            refused: Mutex::default(),
             slices: Mutex::default(),
-            suspects: Mutex::default(),
-            cleanup: Mutex::default(),
-            durable_cold: Mutex::default(),
-            cleaned_until: AtomicU64::new(0),
-            revealed_index: AtomicU64::new(0),
-            metadata_bytes_max: AtomicU64::new(u64::MAX),
-            last_evict_ms: AtomicI64::new(0),
-            last_evict_newest_ms: AtomicI64::new(0),
-            early_evictions: AtomicU64::new(0),
+            readers: Readers::default(),
+            checkpoints: Checkpoints::default(),
+            journal: Journal::default(),
+            removals: Removals::default(),
+            leader: LeaderState::default(),
             halted: AtomicBool::new(false),
         };
         shard.reload(store)?;
@@ -232,21 +138,21 @@ impl Shard {
     /// # Errors
     /// The store cannot be read; the shard stays as it was.
     pub fn reload(&self, store: ShardStore) -> Result<(), StoreError> {
-        let _alone = self.checkpointing.lock();
+        let _alone = self.checkpoints.writer.lock();
         let (replicated, head, index) = stored::restore(&store)?;
-        let _listing = self.listing.write();
+        let _listing = self.checkpoints.listing.write();
         let mut state = self.replicated.lock();
-        self.listed.lock().clear();
+        self.checkpoints.listed.lock().clear();
         let (mut live_head, mut live_index) = (self.head.write(), self.index.write());
-        *self.since_checkpoint.lock() = SinceCheckpoint { time_ms: replicated.time_ms, ..SinceCheckpoint::default() };
+        *self.checkpoints.since.lock() = SinceCheckpoint { time_ms: replicated.time_ms, ..SinceCheckpoint::default() };
         *self.store.write() = store;
         (*state, *live_head, *live_index) = (replicated, head, index);
         self.told.all(&state);
-        *self.changes.lock() = Changes::since(state.applied.map_or(0, |point| point.index));
-        *self.imports.lock() = import::ImportLoad::default();
-        *self.cleanup.lock() = forget::Cleanup::default();
-        *self.durable_cold.lock() = state.cold.clone();
-        self.incarnation.fetch_add(1, Ordering::SeqCst);
+        *self.journal.changes.lock() = Changes::since(state.applied.map_or(0, |point| point.index));
+        *self.journal.imports.lock() = import::ImportLoad::default();
+        *self.removals.cleanup.lock() = forget::Cleanup::default();
+        *self.checkpoints.durable_cold.lock() = state.cold.clone();
+        self.readers.note_replaced();
         self.halted.store(false, Ordering::SeqCst);
         Ok(())
     }
@@ -266,7 +172,7 @@ impl Shard {
     /// What was written into `range`, and when. Everything is known of entries that were applied before the call.
     #[must_use]
     pub fn changes(&self, range: TimeRange) -> Changes {
-        self.changes.lock().within(range)
+        self.journal.changes.lock().within(range)
     }
 
     /// The version of every day that may have samples, oldest first. `None` until the shard has enabled [`RulesVersion::V2`].
@@ -313,7 +219,7 @@ impl Shard {
     #[must_use]
     pub fn live_load(&self) -> (u64, u64) {
         let (state, series) = (self.replicated.lock(), self.series_in_head());
-        (state.samples - state.imported_samples, series.saturating_sub(self.imports.lock().series()))
+        (state.samples - state.imported_samples, series.saturating_sub(self.journal.imports.lock().series()))
     }
 
     /// Series in memory: those with samples of late, and a few that wait to leave.
@@ -333,10 +239,10 @@ impl Shard {
     /// Also after each checkpoint of imported series, and when a delete waits for entry time to advance.
     #[must_use]
     pub fn wants_evict_idle(&self, now_ms: Timestamp) -> bool {
-        let is_time = now_ms.saturating_sub(self.last_evict_ms.load(Ordering::SeqCst)) >= EVICT_EVERY_MS;
-        let went_on_ms = self.told.newest_ms().saturating_sub(self.last_evict_newest_ms.load(Ordering::SeqCst));
+        let is_time = now_ms.saturating_sub(self.removals.last_evict_ms.load(Ordering::SeqCst)) >= EVICT_EVERY_MS;
+        let went_on_ms = self.told.newest_ms().saturating_sub(self.removals.last_evict_newest_ms.load(Ordering::SeqCst));
         let time_ms = self.time_ms();
-        if self.imports.lock().wants_evict_idle(time_ms, is_time) || self.has_overdue_delete(now_ms) {
+        if self.journal.imports.lock().wants_evict_idle(time_ms, is_time) || self.has_overdue_delete(now_ms) {
             return true;
         }
         (is_time || went_on_ms >= ENDED_MS / 4 || self.told.is_count_outdated(now_ms)) && self.head.read().live() > 0
@@ -380,7 +286,7 @@ impl Shard {
     /// Keeps of `metadata` what would change what the shard knows, while it fits. Only the leader calls this.
     pub(crate) fn retain_new_metadata(&self, metadata: &mut Vec<crate::metadata::FamilyMetadata<'_>>) {
         if !metadata.is_empty() {
-            let bytes_max = self.config.metadata_bytes_max.min(self.metadata_bytes_max.load(Ordering::Relaxed));
+            let bytes_max = self.config.metadata_bytes_max.min(self.leader.metadata_bytes_max.load(Ordering::Relaxed));
             let dropped = self.told.known_families().retain_admitted(metadata, bytes_max);
             (0..dropped).for_each(|_| crate::metrics::count_metadata_dropped());
         }
@@ -388,7 +294,7 @@ impl Shard {
 
     /// Sets how much metric metadata every replica can hold. As the leader, this replica proposes no more.
     pub fn limit_metadata(&self, bytes: u64) {
-        self.metadata_bytes_max.store(bytes, Ordering::Relaxed);
+        self.leader.metadata_bytes_max.store(bytes, Ordering::Relaxed);
     }
 
     /// Estimates the memory of the metric metadata.
@@ -428,13 +334,13 @@ impl Shard {
     /// expanded size, which determines the time of a replay.
     #[must_use]
     pub fn log_bytes_since_checkpoint(&self) -> u64 {
-        self.since_checkpoint.lock().log_bytes
+        self.checkpoints.since.lock().log_bytes
     }
 
     /// Samples accepted, series sealed and deletes since the last checkpoint. Entries that only tell the time are none.
     #[must_use]
     pub fn changes_since_checkpoint(&self) -> u64 {
-        self.since_checkpoint.lock().changes
+        self.checkpoints.since.lock().changes
     }
 
     pub(crate) fn with_head<R>(&self, read: impl FnOnce(&Head) -> R) -> R {

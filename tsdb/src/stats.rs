@@ -102,7 +102,7 @@ impl Shard {
     }
 
     fn head_counts(&self) -> HeadCounts {
-        let _pinned = self.slots_pinned.read_recursive();
+        let _pinned = self.readers.pin_slots();
         let (mut counts, mut from) = (HeadCounts::default(), 0);
         loop {
             let head = self.head.read();

@@ -23,18 +23,17 @@ use crate::head::{Head, HeadChunk, Line, OutOfOrder, SealedChunk};
 use crate::postings::Index;
 use crate::record::{Record, Value};
 use crate::select::select;
+use crate::shard::locks::RwLockReadGuard;
 use crate::shard::{IdLimit, Shard};
 use crate::state::Tombstones;
 use crate::store::{Day, StoreView};
 use labels::LabelReader;
 use merge::{Merger, StoredPages};
 use model::{Labels, Matcher, Sample, SeriesId, Thinning, Timestamp};
-use parking_lot::RwLockReadGuard;
 use roaring::RoaringBitmap;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// Series that are gathered in one short section of the head's lock and one scan of the parts.
 const BATCH_SERIES: usize = 256;
@@ -179,7 +178,7 @@ pub struct ReadView {
 
 impl Drop for ReadView {
     fn drop(&mut self) {
-        self.shard.views.lock().release(self.flips);
+        self.shard.readers.release(self.flips);
     }
 }
 
@@ -187,17 +186,17 @@ impl Shard {
     /// Opens a view.
     #[must_use]
     pub fn read_view(self: &Arc<Self>) -> ReadView {
-        let mut views = self.views.lock();
-        let incarnation = self.incarnation.load(Ordering::SeqCst);
         // The number of flips is read before the manifest: a view may be taken for older than it is, never for newer.
-        let flips = views.hold();
-        // Deletes are read before the manifest too: one that a rewrite has carried out since hides nothing any more.
-        let (tombstones, dropped_before_ms) = self.hidden();
-        let id_limit = Arc::clone(&views.id_limit);
-        let store = self.store().view();
-        // Cold days are read last: they include every day that the manifest has released, and no object whose deletes were dropped.
-        let cold = self.cold();
-        ReadView { shard: Arc::clone(self), store, cold, source: None, tombstones, dropped_before_ms, id_limit, flips, incarnation }
+        self.readers.hold(|flips, id_limit| {
+            let incarnation = self.readers.incarnation();
+            // Deletes are read before the manifest too: one that a rewrite has carried out since hides nothing any more.
+            let (tombstones, dropped_before_ms) = self.hidden();
+            let id_limit = Arc::clone(id_limit);
+            let store = self.store().view();
+            // Cold days are read last: they include every day that the manifest has released, and no object whose deletes were dropped.
+            let cold = self.cold();
+            ReadView { shard: Arc::clone(self), store, cold, source: None, tombstones, dropped_before_ms, id_limit, flips, incarnation }
+        })
     }
 }
 
@@ -486,7 +485,7 @@ impl ReadView {
     /// The head, if it still goes with the parts of this view.
     fn head(&self) -> Result<RwLockReadGuard<'_, Head>, ReadError> {
         let head = self.shard.head.read();
-        if self.shard.incarnation.load(Ordering::SeqCst) == self.incarnation { Ok(head) } else { Err(ReadError::Replaced) }
+        if self.shard.readers.incarnation() == self.incarnation { Ok(head) } else { Err(ReadError::Replaced) }
     }
 
     fn labels(&self, sid: u32) -> Result<Labels, ReadError> {

@@ -12,6 +12,7 @@
 //! | [`replicas`] | how far the samples of one HA replica cover those of another |
 //! | [`thinning`] | what functions over windows ask of samples that no window parts |
 //! | [`time`] | timestamps and Prometheus durations |
+//! | [`quorum`] | majorities |
 //! | [`backoff`] | delays between attempts |
 //! | [`number`] | floats as Go and Prometheus print and read them |
 //! | [`varint`] | variable-length integers and zigzag codes |
@@ -44,6 +45,7 @@ pub mod matcher;
 pub mod number;
 pub mod parser;
 pub mod planted;
+pub mod quorum;
 pub mod regex;
 pub mod replicas;
 pub mod sample;
@@ -59,6 +61,7 @@ pub use histogram::FloatHistogram;
 pub use ids::{LogPoint, ReplicaId, SeriesId, ShardId, StoreId, WorkspaceId};
 pub use labels::{Labels, LabelsBuilder};
 pub use matcher::{MatchOp, Matcher};
+pub use quorum::is_majority;
 pub use sample::Sample;
 pub use thinning::{Gist, Thinning, WindowRow};
 pub use time::Timestamp;

@@ -125,7 +125,7 @@ impl Group {
                     && !status.is_joint
                     && status.learners.is_empty()
                     && status.commit_index == status.last_log_index
-                    && reachable.clone().count() * 2 > status.voters.len()
+                    && model::is_majority(reachable.clone().count(), status.voters.len())
                     && reachable.all(|(replica, _)| has_all(replica))
             },
         )?;

@@ -123,7 +123,7 @@ fn i33_a_follower_whose_syncs_hang_loses_its_work_and_earns_it_back_slowly() {
 fn i22_a_leader_with_a_full_disk_hands_over_to_voters_on_probation() {
     scenario::run(async |cluster| {
         let (_load, [full, second, third]) = Load::start(cluster, FAST).await;
-        let is_on_probation = |node: Node<'_>| node.inspect(|node| node.cluster().is_on_probation()) == Some(true);
+        let is_on_probation = |node: Node<'_>| node.inspect(|node| node.cluster().health().is_on_probation()) == Some(true);
         for node in [second, third] {
             node.disk().stall(Duration::from_secs(8));
             cluster.eventually("it is on probation", TIMEOUT, async || is_on_probation(node).then_some(())).await;

@@ -118,7 +118,7 @@ impl Rejector {
     }
 
     pub(super) fn finish(self, shard: &Shard) -> Option<RejectedRows> {
-        shard.refused.lock().add(shard.time_ms(), self.hashes);
+        shard.leader.refused.lock().add(shard.time_ms(), self.hashes);
         self.rejected
     }
 }

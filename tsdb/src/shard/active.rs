@@ -179,7 +179,7 @@ impl Shard {
 
     /// Hands over the series in the head with a sample at `since_ms` or later, in short sections of the head's lock.
     pub(crate) fn each_since(&self, since_ms: Timestamp, mut visit: impl FnMut(Series<'_>)) {
-        let _pinned = self.slots_pinned.read_recursive();
+        let _pinned = self.readers.pin_slots();
         let slots = self.head.read().slot_count();
         for from in (0..slots).step_by(SECTION_SLOTS as usize) {
             let head = self.head.read();

@@ -159,7 +159,7 @@ impl Shard {
         Ok(())
     }
 
-    fn begin(&self, point: LogPoint) -> Result<parking_lot::MutexGuard<'_, Replicated>, ApplyError> {
+    fn begin(&self, point: LogPoint) -> Result<super::locks::MutexGuard<'_, Replicated>, ApplyError> {
         let replicated = self.replicated.lock();
         if self.halted.load(Ordering::SeqCst) {
             return Err(ApplyError::Halted);
@@ -171,11 +171,11 @@ impl Shard {
     }
 
     pub(super) fn note_change(&self) {
-        self.since_checkpoint.lock().changes += 1;
+        self.checkpoints.since.lock().changes += 1;
     }
 
     fn note(&self, replicated: &Replicated, bytes: usize, samples: u64) {
-        let mut since = self.since_checkpoint.lock();
+        let mut since = self.checkpoints.since.lock();
         let SinceCheckpoint { log_bytes, samples: total, entries, changes, time_ms, .. } = &mut *since;
         *log_bytes += bytes as u64;
         *total += samples;
@@ -243,14 +243,14 @@ impl Shard {
             Entry::StepBack { time_ms } => self.step_back(replicated, time_ms, point.index)?,
             Entry::EvictIdle { time_ms } => {
                 replicated.advance(time_ms);
-                self.imports.lock().evicted();
+                self.journal.imports.lock().evicted();
                 *self.slices.lock() = SliceCache::default();
                 self.release_listed();
                 self.count_active(replicated);
                 let before_ms = replicated.ended_before_ms();
                 self.evict(replicated, |_, latest_ms| latest_ms < before_ms, Head::retire);
-                self.last_evict_ms.store(replicated.time_ms, Ordering::SeqCst);
-                self.last_evict_newest_ms.store(replicated.bounds.map_or(0, |(_, newest)| newest), Ordering::SeqCst);
+                self.removals.last_evict_ms.store(replicated.time_ms, Ordering::SeqCst);
+                self.removals.last_evict_newest_ms.store(replicated.bounds.map_or(0, |(_, newest)| newest), Ordering::SeqCst);
             }
             Entry::EvictBefore { time_ms, before_ms } => self.evict_before(replicated, time_ms, before_ms),
             Entry::EvictMoved { time_ms, rev } => self.evict_moved(replicated, time_ms, rev),
@@ -378,7 +378,7 @@ impl Shard {
             }
             head.give_up_pages(from, to);
         }
-        self.since_checkpoint.lock().changes += sealed;
+        self.checkpoints.since.lock().changes += sealed;
     }
 
     /// Tells whether it sealed what the series had open.

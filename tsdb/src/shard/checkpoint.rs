@@ -1,6 +1,8 @@
 //! Making the state durable (`invariants.md` C2): freeze at a log point, write without locks, flip the store, let go of what parts hold.
 
+use super::components::Listed;
 use super::flush::{Flushed, Unlisted};
+use super::locks::{HEAD, RwLock};
 use super::{Shard, SinceCheckpoint};
 use crate::chunk::FloatStream;
 use crate::error::StoreError;
@@ -8,7 +10,6 @@ use crate::head::Head;
 use crate::state::{PageWriter, ShardState};
 use crate::store::CheckpointWriter;
 use model::LogPoint;
-use parking_lot::RwLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -50,17 +51,10 @@ pub enum CheckpointReason {
     Idle,
 }
 
-/// Chunks that parts list since a flip, to be let go of when no view from before it is held.
-#[derive(Debug)]
-pub(super) struct Listed {
-    flip: u64,
-    slots: Vec<Flushed>,
-}
-
 /// The state at one log point. Dropping it ends the freeze of the head.
 struct Frozen<'a> {
     state: ShardState,
-    head: &'a RwLock<Head>,
+    head: &'a RwLock<Head, HEAD>,
 }
 
 impl Drop for Frozen<'_> {
@@ -80,13 +74,13 @@ impl Shard {
     /// How long a start would take to apply the log since the last checkpoint again, on one core.
     #[must_use]
     pub fn replay_time(&self) -> Duration {
-        self.since_checkpoint.lock().replay_time()
+        self.checkpoints.since.lock().replay_time()
     }
 
     /// Tells whether a checkpoint is due and why. `node_is_idle` is the caller's knowledge of the machine.
     #[must_use]
     pub fn wants_checkpoint(&self, node_is_idle: bool) -> Option<CheckpointReason> {
-        let since = *self.since_checkpoint.lock();
+        let since = *self.checkpoints.since.lock();
         let age_ms = self.time_ms().saturating_sub(since.time_ms);
         if since.frees_space || (since.has_cold_day && (self.cold().upload.is_none() || age_ms >= COOLING_PAUSE_MS)) {
             return Some(CheckpointReason::Expiry);
@@ -124,7 +118,7 @@ impl Shard {
 
     /// Makes a checkpoint due, even if no entry was applied since the last one.
     pub(super) fn request_checkpoint(&self) {
-        self.since_checkpoint.lock().frees_space = true;
+        self.checkpoints.since.lock().frees_space = true;
     }
 
     /// A checkpoint saves every series, however little was written to it.
@@ -135,7 +129,7 @@ impl Shard {
     /// Whether a checkpoint or a rewrite of parts is under way, so that another would wait for it.
     #[must_use]
     pub fn is_writing_parts(&self) -> bool {
-        self.checkpointing.is_locked()
+        self.checkpoints.writer.is_locked()
     }
 
     /// Bytes that head and index take, roughly. Two short read sections.
@@ -148,7 +142,7 @@ impl Shard {
     /// Whether enough was written since the last checkpoint that another frees memory worth its cost.
     #[must_use]
     pub fn is_worth_flushing(&self) -> bool {
-        let samples = self.since_checkpoint.lock().samples;
+        let samples = self.checkpoints.since.lock().samples;
         self.frees_enough(samples)
     }
 
@@ -165,14 +159,14 @@ impl Shard {
     /// The store cannot be written, and the checkpoint can be tried again. If the write of the manifest fails, the shard stops applying,
     /// because only a restart can tell what reached the disk.
     pub fn checkpoint(&self) -> Result<Option<LogPoint>, StoreError> {
-        let _alone = self.checkpointing.lock();
+        let _alone = self.checkpoints.writer.lock();
         self.release_listed();
-        let imported = self.imports.lock().pending();
+        let imported = self.journal.imports.lock().pending();
         let Some((frozen, since)) = self.freeze() else { return Ok(None) };
         let Some(point) = frozen.state.replicated.applied else { return Ok(None) };
         let store = self.store();
         if since.entries == 0 && !since.frees_space && store.point() == Some(point) {
-            self.imports.lock().checkpointed(imported);
+            self.journal.imports.lock().checkpointed(imported);
             return Ok(Some(point));
         }
         let written = store.begin_checkpoint().and_then(|mut writer| {
@@ -183,7 +177,7 @@ impl Shard {
         let extra = frozen.state.replicated.extra.clone();
         let cold = frozen.state.replicated.cold.clone();
         drop(frozen);
-        let listing = self.listing.write();
+        let listing = self.checkpoints.listing.write();
         if let Err(error) = writer.commit(point, &extra) {
             // Until the flip, the previous checkpoint stays in force. A planned stop may come after it.
             if store.is_retired() || matches!(error, StoreError::Stopped(_)) {
@@ -192,17 +186,13 @@ impl Shard {
             self.unfreeze(since);
             return Err(error);
         }
-        let flip = {
-            let mut views = self.views.lock();
-            views.flips += 1;
-            views.flips
-        };
+        let flip = self.readers.flip();
         self.mark_listed(&flushed);
         drop(listing);
-        self.listed.lock().push(Listed { flip, slots: flushed });
+        self.checkpoints.listed.lock().push(Listed { flip, slots: flushed });
         self.release_listed();
-        self.imports.lock().checkpointed(imported);
-        *self.durable_cold.lock() = cold;
+        self.journal.imports.lock().checkpointed(imported);
+        *self.checkpoints.durable_cold.lock() = cold;
         // The checkpoint is durable either way, and `clean_up` tries again.
         if let Err(error) = self.release_cold_days(&AtomicBool::new(false)) {
             tracing::error!(shard = %self.id, %error, "cannot release the local samples of a cold day");
@@ -210,14 +200,14 @@ impl Shard {
         Ok(Some(point))
     }
 
-    /// Freezes the state at one log point. The caller holds `checkpointing`, because the head supports one freeze at a time.
+    /// Freezes the state at one log point. The caller holds `checkpoints.writer`, because the head supports one freeze at a time.
     fn freeze(&self) -> Option<(Frozen<'_>, SinceCheckpoint)> {
         let replicated = self.replicated.lock();
         if self.halted.load(Ordering::SeqCst) {
             return None;
         }
-        let mut since = self.since_checkpoint.lock();
-        let before = std::mem::replace(&mut *since, SinceCheckpoint { time_ms: replicated.time_ms, ..SinceCheckpoint::default() });
+        let restarted = SinceCheckpoint { time_ms: replicated.time_ms, ..SinceCheckpoint::default() };
+        let before = std::mem::replace(&mut *self.checkpoints.since.lock(), restarted);
         let series = self.head.write().freeze();
         let pairs = self.index.read().pairs().clone();
         Some((Frozen { state: ShardState { replicated: replicated.clone(), series, pairs }, head: &self.head }, before))
@@ -225,7 +215,7 @@ impl Shard {
 
     /// Adds back what a checkpoint that failed did not save.
     fn unfreeze(&self, before: SinceCheckpoint) {
-        let mut since = self.since_checkpoint.lock();
+        let mut since = self.checkpoints.since.lock();
         since.log_bytes += before.log_bytes;
         since.samples += before.samples;
         since.changes += before.changes;
@@ -249,9 +239,9 @@ impl Shard {
 
     /// Lets go of listed chunks that no view from before their flip may need. Another thread at it is left to it.
     pub(super) fn release_listed(&self) {
-        let Some(mut waiting) = self.listed.try_lock() else { return };
+        let Some(mut waiting) = self.checkpoints.listed.try_lock() else { return };
         while let Some(first) = waiting.first() {
-            if !self.views.lock().all_opened_since(first.flip) {
+            if !self.readers.all_opened_since(first.flip) {
                 return;
             }
             let listed = waiting.remove(0);

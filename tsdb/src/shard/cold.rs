@@ -29,8 +29,8 @@ impl Shard {
             ColdEntry::DayCold { version, object, series } => {
                 let day = object.day;
                 if state.finish_upload(version, object, series) {
-                    self.imports.lock().forget_day(day);
-                    self.since_checkpoint.lock().has_cold_day = true;
+                    self.journal.imports.lock().forget_day(day);
+                    self.checkpoints.since.lock().has_cold_day = true;
                 }
             }
             ColdEntry::Advance { day, version } => state.advance_cold_day(day, version),
@@ -48,7 +48,7 @@ impl Shard {
             ColdEntry::ThawEnd { day, version, entries } => {
                 if state.end_thaw(day, version, entries) {
                     // The day is compacted and compared like an imported one.
-                    self.imports.lock().note_day(day, state.time_ms, log_index);
+                    self.journal.imports.lock().note_day(day, state.time_ms, log_index);
                 }
             }
             ColdEntry::Removed(stems) => state.cold.forget_garbage(stems),
@@ -108,7 +108,7 @@ impl Shard {
             (versions.filter(|(_, log_index, version)| *log_index < version.index).collect(), state.tombstones.clone())
         };
         let (view, is_due) = (self.read_view(), self.due_deletes(self.time_ms()));
-        let cleaned_until = self.cleaned_until.load(Ordering::SeqCst);
+        let cleaned_until = self.removals.cleaned_until.load(Ordering::SeqCst);
         let describe = |(day, log_index, version): (Day, u64, DayVersion)| {
             let later = || tombstones.iter().filter(|later| later.log_index > log_index && later.meets(day.first_ms(), day.last_ms()));
             let may_match = later().any(|tombstone| tombstone.is_final() && view.may_have(&tombstone.matchers, day));
@@ -122,7 +122,7 @@ impl Shard {
     /// Whether [`Shard::cold_days_with_deletes`] has a day that is due. Reads no index, and waits for an entry that is being applied.
     #[must_use]
     pub fn has_due_cold_deletes(&self) -> bool {
-        let (is_due, cleaned_until) = (self.due_deletes(self.time_ms()), self.cleaned_until.load(Ordering::SeqCst));
+        let (is_due, cleaned_until) = (self.due_deletes(self.time_ms()), self.removals.cleaned_until.load(Ordering::SeqCst));
         let state = self.replicated.lock();
         let mut due = state.tombstones.iter().filter(|tombstone| tombstone.settled_index() <= cleaned_until || is_due(tombstone));
         due.any(|tombstone| {

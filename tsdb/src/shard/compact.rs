@@ -35,7 +35,7 @@ impl Shard {
     /// [`StoreError::Cancelled`] once `stop` is set, [`StoreError::PartDamaged`] if an input is not what it was, or the store cannot
     /// be written; the shard stops applying if it is unknown what reached the disk.
     pub fn rewrite_due(&self, node_is_idle: bool, stop: &AtomicBool) -> Result<Option<Rewritten>, StoreError> {
-        let _alone = self.checkpointing.lock();
+        let _alone = self.checkpoints.writer.lock();
         let Some(plan) = self.due_rewrite(node_is_idle) else { return Ok(None) };
         let done = self.carry_out(&plan, stop)?;
         self.forget_tombstones();
@@ -49,11 +49,11 @@ impl Shard {
     /// one waits for its new object, all others being done.
     pub fn clean_tombstones(&self, stop: &AtomicBool) -> Result<(), StoreError> {
         let until = self.applied().map_or(0, |point| point.index);
-        self.cleaned_until.fetch_max(until, Ordering::SeqCst);
+        self.removals.cleaned_until.fetch_max(until, Ordering::SeqCst);
         // The checkpoint would keep their labels, and no tombstone ends while they are in the head.
         self.remove_forgotten_from_head(&self.replicated.lock());
         self.checkpoint()?;
-        let _alone = self.checkpointing.lock();
+        let _alone = self.checkpoints.writer.lock();
         // An index is made anew by the rewrite.
         let damaged: Vec<StoredPart> = self.store().view().quarantined().filter(|part| part.kind.has_samples()).copied().collect();
         let mut left = self.release_cold_days(stop);
@@ -81,7 +81,7 @@ impl Shard {
     /// Tells which days are cold now or in the checkpoint in force. They must not be rewritten: their parts are incomplete, and an index
     /// that is built from these would lose series.
     fn cold_or_durably_cold(&self) -> impl Fn(Day) -> bool {
-        let (now, durable) = (self.cold(), Arc::clone(&self.durable_cold.lock().state));
+        let (now, durable) = (self.cold(), Arc::clone(&self.checkpoints.durable_cold.lock().state));
         move |day| !planted::is(Bug::ColdDayRewritten) && (now.days.contains_key(&day) || durable.days.contains_key(&day))
     }
 
@@ -122,7 +122,7 @@ impl Shard {
         days.dedup();
         days.retain(|day| !is_cold(*day) && damaged.iter().all(|(of, _)| of != day));
         let of_day = |day: Day| kept().filter(move |part| part.day == day).collect::<Vec<_>>();
-        let is_growing = |day: Day| self.imports.lock().is_growing(day, now_ms);
+        let is_growing = |day: Day| self.journal.imports.lock().is_growing(day, now_ms);
         let over = days.iter().copied().find(|day| self.is_over(*day, now_ms) && !is_growing(*day) && wants_last_rewrite(&of_day(*day)));
         if let Some(day) = over {
             return Some(self.whole_day(day));
@@ -177,14 +177,14 @@ impl Shard {
     /// Forgets the deletes of which nothing is left to hide. The caller keeps checkpoints away.
     pub(super) fn forget_tombstones(&self) {
         self.release_listed();
-        if !self.listed.lock().is_empty() {
+        if !self.checkpoints.listed.lock().is_empty() {
             // The head still holds what parts held before, for older readers.
             return;
         }
         let view = self.store().view();
         let durable = view.point().map_or(0, |point| point.index);
         let mut state = self.replicated.lock();
-        if self.cleanup.lock().has_series_in_head() {
+        if self.removals.cleanup.lock().has_series_in_head() {
             // The chunks of forgotten series are not flushed.
             return;
         }
@@ -198,7 +198,7 @@ impl Shard {
         if state.tombstones.iter().any(is_done) {
             state.tombstones.retain(|tombstone| !is_done(tombstone));
             self.told.all(&state);
-            self.cleanup.lock().note_removal();
+            self.removals.cleanup.lock().note_removal();
             if !state.forgotten.is_empty() {
                 // The matchers in the last checkpoint may name their labels.
                 self.request_checkpoint();

@@ -46,7 +46,7 @@ pub fn drop_damaged_file(db: &Db, file: &DamagedFile, shards: &[Arc<Shard>]) -> 
     shards.sort_by_key(|shard| shard.id);
     shards.dedup_by_key(|shard| shard.id);
     // No part is written while the file goes: it might lie within its keys.
-    let _alone: Vec<_> = shards.iter().map(|shard| shard.checkpointing.lock()).collect();
+    let _alone: Vec<_> = shards.iter().map(|shard| shard.checkpoints.writer.lock()).collect();
     let mut quarantined = BTreeSet::new();
     for shard in shards {
         let store = shard.store();

@@ -4,12 +4,12 @@ use super::Shard;
 use crate::entry::{Delete, RulesVersion};
 use crate::error::StoreError;
 use crate::select::select;
+use crate::shard::locks::RwLockWriteGuard;
 use crate::state::{Replicated, StoredExemplar, Tombstone, Undoable};
 use crate::store::Day;
 use crate::store::rewrite::RECORDS_AT_ONCE;
 use crate::verdict::PartVerdict;
 use model::{Labels, Matcher, Timestamp};
-use parking_lot::RwLockWriteGuard;
 use roaring::RoaringBitmap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ impl Shard {
         state.cold.restart_thaws(first_ms, last_ms);
         // Readers learn of it only now: whoever knows of the delete finds no chunk that reaches across it.
         self.told.all(state);
-        self.changes.lock().note(first_ms, last_ms, log_index);
+        self.journal.changes.lock().note(first_ms, last_ms, log_index);
         self.note_change();
         None
     }
@@ -108,17 +108,17 @@ impl Shard {
         state.day_versions.drop_before(day);
         Arc::make_mut(&mut state.import_sources).drop_before(before_ms);
         state.cold.drop_before(day, state.time_ms);
-        self.imports.lock().drop_days_before(day);
+        self.journal.imports.lock().drop_days_before(day);
         state.tombstones.retain(|tombstone| tombstone.last_ms >= before_ms);
         if let Some(meter) = &mut state.meter {
             meter.stored.retain(|kept, _| *kept >= day.0);
         }
         self.told.all(state);
         if from_ms < before_ms {
-            self.changes.lock().note(from_ms, before_ms - 1, log_index);
+            self.journal.changes.lock().note(from_ms, before_ms - 1, log_index);
         }
         self.note_change();
-        self.cleanup.lock().note_removal();
+        self.removals.cleanup.lock().note_removal();
         self.request_checkpoint();
     }
 

@@ -32,7 +32,7 @@ impl Shard {
     #[must_use]
     pub fn wants_day_digest(&self) -> Option<Day> {
         let time_ms = self.time_ms();
-        let imported = self.imports.lock().quiet_days(time_ms);
+        let imported = self.journal.imports.lock().quiet_days(time_ms);
         if let Some(day) = imported.into_iter().find(|day| self.is_over(*day, time_ms)) {
             return Some(day);
         }
@@ -41,7 +41,7 @@ impl Shard {
         let parts = || view.parts().iter().filter(|part| part.kind.has_samples() && !cold.days.contains_key(&part.day));
         let day = parts().map(|part| part.day).rfind(|day| self.is_over(*day, self.time_ms()))?;
         let is_final = parts().filter(|part| part.day == day).all(|part| part.kind == PartKind::Day);
-        (is_final && !self.digests.lock().0.contains_key(&day.0)).then_some(day)
+        (is_final && !self.journal.digests.lock().0.contains_key(&day.0)).then_some(day)
     }
 
     /// Hashes what this replica holds of a day; none if the day is cold or changed meanwhile. Reads all of the day.
@@ -83,8 +83,8 @@ impl Shard {
     }
 
     pub(super) fn expect_digest(&self, digest: DayDigest) {
-        self.imports.lock().digested(digest);
-        let Digests(days) = &mut *self.digests.lock();
+        self.journal.imports.lock().digested(digest);
+        let Digests(days) = &mut *self.journal.digests.lock();
         days.insert(digest.day, (digest, false));
         // An import can name many old days at once. None is forgotten before it is compared, so the number of days is the bound.
         let forgotten = days.keys().rev().nth(DAYS_MAX).copied();
@@ -94,7 +94,7 @@ impl Shard {
     /// Whether the log names a hash that this replica has not compared with its own.
     #[must_use]
     pub fn wants_digest_check(&self) -> bool {
-        self.digests.lock().0.values().any(|(_, is_checked)| !is_checked)
+        self.journal.digests.lock().0.values().any(|(_, is_checked)| !is_checked)
     }
 
     /// Compares one hash that the log names with what this replica holds; none if all are compared. Reads all of a day.
@@ -102,7 +102,7 @@ impl Shard {
     /// # Errors
     /// Stored bytes cannot be read.
     pub fn check_digest(self: &Arc<Self>) -> Result<Option<DigestCheck>, ReadError> {
-        let next = self.digests.lock().0.values().find(|(_, is_checked)| !is_checked).map(|(digest, _)| *digest);
+        let next = self.journal.digests.lock().0.values().find(|(_, is_checked)| !is_checked).map(|(digest, _)| *digest);
         let Some(expected) = next else { return Ok(None) };
         let day = Day(expected.day);
         let found = self.hash_day(day)?;
@@ -116,7 +116,7 @@ impl Shard {
         } else {
             DigestCheck::Unknown
         };
-        if let Some((known, is_checked)) = self.digests.lock().0.get_mut(&day.0) {
+        if let Some((known, is_checked)) = self.journal.digests.lock().0.get_mut(&day.0) {
             *is_checked |= *known == expected;
         }
         Ok(Some(check))

@@ -79,7 +79,7 @@ impl Shard {
     /// Whether the leader should call [`Shard::search_empty_series`].
     #[must_use]
     pub fn wants_series_search(&self) -> bool {
-        let is_searched = self.cleanup.lock().is_searched;
+        let is_searched = self.removals.cleanup.lock().is_searched;
         !is_searched && self.store().view().quarantined().next().is_none()
     }
 
@@ -88,23 +88,23 @@ impl Shard {
     /// # Errors
     /// A segment cannot be read. The search is then still due.
     pub fn search_empty_series(&self) -> Result<(), StoreError> {
-        let _alone = self.checkpointing.lock();
-        self.cleanup.lock().is_searched = true;
+        let _alone = self.checkpoints.writer.lock();
+        self.removals.cleanup.lock().is_searched = true;
         let (_, dropped_before_ms) = self.hidden();
         let (with_samples, others) = self.split_head(dropped_before_ms);
         let view = self.store().view();
         let indexed = view.indexed(|part| part.day.first_ms() >= dropped_before_ms);
-        let indexed = indexed.inspect_err(|_| self.cleanup.lock().is_searched = false)?;
+        let indexed = indexed.inspect_err(|_| self.removals.cleanup.lock().is_searched = false)?;
         let found = (others | view.listed_series()) - with_samples - indexed;
         let state = self.replicated.lock();
-        self.cleanup.lock().found = Found { sids: found - &*state.forgotten, next_part: view.next_part(), dropped_before_ms };
+        self.removals.cleanup.lock().found = Found { sids: found - &*state.forgotten, next_part: view.next_part(), dropped_before_ms };
         Ok(())
     }
 
     /// Whether the leader should propose [`Shard::forget_series_entry`].
     #[must_use]
     pub fn has_empty_series(&self) -> bool {
-        !self.cleanup.lock().found.sids.is_empty()
+        !self.removals.cleanup.lock().found.sids.is_empty()
     }
 
     /// Returns the entry that forgets the series that the search found and that still have no samples. It takes effect only if the shard
@@ -115,27 +115,27 @@ impl Shard {
     pub fn forget_series_entry(&self) -> Result<Option<Bytes>, StoreError> {
         let (samples, dropped_before_ms, incarnation, mut found) = {
             let state = self.replicated.lock();
-            let found = std::mem::take(&mut self.cleanup.lock().found);
-            (state.samples, state.dropped_before_ms, self.incarnation.load(Ordering::SeqCst), found)
+            let found = std::mem::take(&mut self.removals.cleanup.lock().found);
+            (state.samples, state.dropped_before_ms, self.readers.incarnation(), found)
         };
         if dropped_before_ms < found.dropped_before_ms {
             // Time has stepped back, and the days that the search ignored take samples again.
-            self.cleanup.lock().is_searched = false;
+            self.removals.cleanup.lock().is_searched = false;
             return Ok(None);
         }
         // The head comes first: chunks leave it only after the manifest lists them.
         found.sids -= self.split_head(dropped_before_ms).0;
         let is_new = |part: &StoredPart| part.id >= found.next_part && part.day.first_ms() >= dropped_before_ms;
-        let indexed = self.store().view().indexed(is_new).inspect_err(|_| self.cleanup.lock().is_searched = false)?;
+        let indexed = self.store().view().indexed(is_new).inspect_err(|_| self.removals.cleanup.lock().is_searched = false)?;
         found.sids -= indexed;
         found.dropped_before_ms = dropped_before_ms;
         let entry = (!found.sids.is_empty()).then(|| ForgetSeries { samples, sids: found.sids.clone() }.encode());
         let _state = self.replicated.lock();
-        if incarnation != self.incarnation.load(Ordering::SeqCst) {
+        if incarnation != self.readers.incarnation() {
             return Ok(None);
         }
         // They stay until an entry has taken effect, unless a later search has finished meanwhile.
-        let mut cleanup = self.cleanup.lock();
+        let mut cleanup = self.removals.cleanup.lock();
         if cleanup.found.sids.is_empty() {
             cleanup.found = found;
         }
@@ -145,7 +145,7 @@ impl Shard {
     /// Returns the series whose chunks in the head may hold samples from `first_ms` on, and the other series of the head.
     fn split_head(&self, first_ms: Timestamp) -> (RoaringBitmap, RoaringBitmap) {
         let (mut with_samples, mut others) = (RoaringBitmap::new(), RoaringBitmap::new());
-        let _pinned = self.slots_pinned.read_recursive();
+        let _pinned = self.readers.pin_slots();
         let slots = self.head.read().slot_count();
         for from in (0..slots).step_by(SECTION_SLOTS as usize) {
             let head = self.head.read();
@@ -178,10 +178,10 @@ impl Shard {
         }
         *Arc::make_mut(&mut state.forgotten) |= &sids;
         self.count_active(state);
-        let older_views = std::mem::take(&mut self.views.lock().id_limit);
+        let older_views = self.readers.take_id_limit();
         older_views.get_or_init(|| state.next_sid);
         {
-            let mut cleanup = self.cleanup.lock();
+            let mut cleanup = self.removals.cleanup.lock();
             cleanup.found.sids -= sids;
             (cleanup.forgotten_at, cleanup.is_unlisted) = (log_index, false);
             cleanup.in_head.push_back((older_views, in_head));
@@ -193,7 +193,7 @@ impl Shard {
     /// Removes the forgotten series that no view needs from the head. Holding the state keeps apply out.
     pub(super) fn remove_forgotten_from_head(&self, _state: &Replicated) {
         loop {
-            let next = self.cleanup.lock().in_head.pop_front_if(|(views, _)| Arc::strong_count(views) == 1);
+            let next = self.removals.cleanup.lock().in_head.pop_front_if(|(views, _)| Arc::strong_count(views) == 1);
             let Some((_, sids)) = next else { return };
             for section in sids.chunks(SECTION_SLOTS as usize) {
                 remove_from_head(&mut self.head.write(), &mut self.index.write(), section.iter().copied());
@@ -209,7 +209,7 @@ impl Shard {
     /// # Errors
     /// [`StoreError::Cancelled`] once `stop` is set, or the store cannot be read or written. A later call continues.
     pub fn clean_up(&self, room_bytes: u64, stop: &AtomicBool) -> Result<bool, StoreError> {
-        let Some(_alone) = self.checkpointing.try_lock().filter(|_| !self.is_halted()) else { return Ok(false) };
+        let Some(_alone) = self.checkpoints.writer.try_lock().filter(|_| !self.is_halted()) else { return Ok(false) };
         let store = self.store();
         store.reclaim()?;
         let released = self.release_cold_days(stop);
@@ -220,7 +220,7 @@ impl Shard {
         let durable = store.point().map_or(0, |point| point.index);
         let (forgotten, is_unlisted) = {
             let mut state = self.replicated.lock();
-            let mut cleanup = self.cleanup.lock();
+            let mut cleanup = self.removals.cleanup.lock();
             if !cleanup.deleted.is_empty() && !store.awaits_compaction() {
                 *Arc::make_mut(&mut state.forgotten) -= std::mem::take(&mut cleanup.deleted);
             }
@@ -234,7 +234,7 @@ impl Shard {
             if store.is_retired() {
                 self.halted.store(true, Ordering::SeqCst);
             }
-            unlisted.inspect_err(|_| self.cleanup.lock().is_unlisted = false)?;
+            unlisted.inspect_err(|_| self.removals.cleanup.lock().is_unlisted = false)?;
         }
         let unused = forgotten - store.held_series();
         if unused.is_empty() || unused.len() * DELETE_BYTES > room_bytes {
@@ -242,7 +242,7 @@ impl Shard {
         }
         store.delete_records(&unused, stop)?;
         tracing::info!(shard = %self.id, series = unused.len(), "records of series without samples deleted");
-        self.cleanup.lock().deleted |= unused;
+        self.removals.cleanup.lock().deleted |= unused;
         Ok(true)
     }
 

@@ -376,8 +376,8 @@ impl<'a> Importer<'a> {
                 *meter.stored.entry(day.0).or_default() += samples;
             }
             state.version_days(first_ms, last_ms, log_index);
-            shard.changes.lock().note(first_ms, last_ms, log_index);
-            shard.imports.lock().note_day(day, state.time_ms, log_index);
+            shard.journal.changes.lock().note(first_ms, last_ms, log_index);
+            shard.journal.imports.lock().note_day(day, state.time_ms, log_index);
         }
         if let Some((first_ms, last_ms)) = history {
             state.forwarding.note_import(first_ms, last_ms, state.time_ms);
@@ -386,8 +386,8 @@ impl<'a> Importer<'a> {
             meter.note_refused(&verdict);
         }
         Arc::make_mut(&mut state.import_sources).shrink();
-        shard.imports.lock().add(pending);
-        let mut since = shard.since_checkpoint.lock();
+        shard.journal.imports.lock().add(pending);
+        let mut since = shard.checkpoints.since.lock();
         since.changes += samples;
         since.import_replay += replay;
         verdict

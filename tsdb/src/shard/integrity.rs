@@ -39,7 +39,7 @@ impl Shard {
             }
             Err(error) if error.is_damage() => {
                 tracing::error!(shard = %self.id, part = part.id, day = part.day.0, %error, "a stored part is damaged and will not be read");
-                let _alone = self.checkpointing.lock();
+                let _alone = self.checkpoints.writer.lock();
                 self.store().quarantine(part.id)?;
                 Ok(Some(Scrubbed { is_damaged: true, ..scrubbed }))
             }

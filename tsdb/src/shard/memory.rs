@@ -39,7 +39,7 @@ impl Shard {
     /// Estimates the distinct series that this replica, as the leader, has refused for lack of memory in the last minutes.
     #[must_use]
     pub fn refused_series(&self) -> u64 {
-        self.refused.lock().estimate(self.time_ms())
+        self.leader.refused.lock().estimate(self.time_ms())
     }
 
     /// Applies an `EvictBefore` entry. Series with unflushed samples are sealed, and leave at such an entry after the next checkpoint.
@@ -66,7 +66,7 @@ impl Shard {
     /// The number of early evictions since the replica was opened. Each one outdates the results of [`Shard::possibly_continuing`].
     #[must_use]
     pub fn early_evictions(&self) -> u64 {
-        self.early_evictions.load(Ordering::SeqCst)
+        self.removals.early_evictions.load(Ordering::SeqCst)
     }
 
     fn evict_early(&self, state: &Replicated, is_idle: impl Fn(u64, Timestamp) -> bool) {
@@ -74,13 +74,13 @@ impl Shard {
         // These series are not expected back, so the head keeps no record of them.
         self.evict(state, is_idle, |head, slot| _ = head.remove(slot));
         self.told.time(state);
-        self.early_evictions.fetch_add(1, Ordering::SeqCst);
+        self.removals.early_evictions.fetch_add(1, Ordering::SeqCst);
         self.pack();
         let head = self.head.read();
         let unflushed = (0..head.slot_count()).filter_map(|slot| head.line(slot)).filter(|line| waits_for_checkpoint(line)).count();
         let is_due = unflushed as u64 > head.live() / CHECKPOINT_FRACTION;
         drop(head);
-        self.since_checkpoint.lock().blocks_eviction |= is_due;
+        self.checkpoints.since.lock().blocks_eviction |= is_due;
     }
 
     /// Turns the out-of-order samples of all series into chunks, which a checkpoint frees.
@@ -99,8 +99,11 @@ impl Shard {
     /// Moves the series into the lowest slots, because only whole pages of slots can be freed. Does nothing while a checkpoint or a scan
     /// relies on the slots.
     fn pack(&self) {
-        let guards =
-            (self.checkpointing.try_lock(), self.listed.try_lock().filter(|listed| listed.is_empty()), self.slots_pinned.try_write());
+        let guards = (
+            self.checkpoints.writer.try_lock(),
+            self.checkpoints.listed.try_lock().filter(|listed| listed.is_empty()),
+            self.readers.try_move_slots(),
+        );
         let (Some(_), Some(_), Some(_)) = &guards else { return };
         let (live, slots) = self.with_head(|head| (head.live(), head.slot_count()));
         for from in (0..slots).step_by(SWEEP_SLOTS as usize) {

@@ -45,7 +45,7 @@ impl Shard {
     /// Begins to repair a day; none if no part of it with samples is quarantined.
     #[must_use]
     pub fn begin_repair(&self, day: Day) -> Option<DayRepair> {
-        let _alone = self.checkpointing.lock();
+        let _alone = self.checkpoints.writer.lock();
         let view = self.store().view();
         let damaged: Vec<u64> = view.quarantined().filter(|part| part.day == day && part.kind.has_samples()).map(|part| part.id).collect();
         let since = self.applied()?.index;
@@ -59,7 +59,7 @@ impl Shard {
     /// [`StoreError::Cancelled`] if series were forgotten since the repair began, a series is not known here, or the store cannot be written.
     pub fn add_repaired(&self, repair: &DayRepair, series: Vec<RepairSeries>) -> Result<(), StoreError> {
         self.checkpoint()?;
-        let _alone = self.checkpointing.lock();
+        let _alone = self.checkpoints.writer.lock();
         let store = self.store();
         let view = store.view();
         let mut sent = Vec::with_capacity(series.len());
@@ -74,7 +74,7 @@ impl Shard {
             sent.push(SentSeries { sid, record, runs });
         }
         let _waited = self.applied();
-        if self.cleanup.lock().has_forgotten_since(repair.since) {
+        if self.removals.cleanup.lock().has_forgotten_since(repair.since) {
             // The piece may hold deleted samples of a series whose labels now belong to a new one.
             return Err(StoreError::Cancelled);
         }
@@ -135,7 +135,7 @@ impl Shard {
     /// A series is not known here, or the store cannot be written.
     pub fn add_newest(&self, newest: &[(u32, Timestamp)]) -> Result<(), StoreError> {
         self.checkpoint()?;
-        let _alone = self.checkpointing.lock();
+        let _alone = self.checkpoints.writer.lock();
         self.store().remember_newest(newest)
     }
 
@@ -150,12 +150,12 @@ impl Shard {
     /// # Errors
     /// [`StoreError::Cancelled`] if the other replica may have hidden samples that are not removed, or the store cannot be written.
     pub fn finish_repair(self: &Arc<Self>, repair: &DayRepair) -> Result<(), StoreError> {
-        let _alone = self.checkpointing.lock();
+        let _alone = self.checkpoints.writer.lock();
         let day = repair.day;
         let is_hidden = self.hides_undoable(day);
         let tombstones = self.hidden().0.meeting(day.first_ms(), day.last_ms());
         let was_undone = tombstones.iter().any(|tombstone| tombstone.is_undone() && tombstone.settled_index() > repair.since);
-        if is_hidden || was_undone || self.revealed_index.load(Ordering::SeqCst) > repair.since {
+        if is_hidden || was_undone || self.removals.revealed_index.load(Ordering::SeqCst) > repair.since {
             return Err(StoreError::Cancelled);
         }
         self.store().remove_parts(&repair.damaged)?;

@@ -38,9 +38,9 @@ impl Shard {
         self.count_active(state);
         self.told.all(state);
 
-        self.imports.lock().step_back(time_ms);
-        self.last_evict_ms.fetch_min(time_ms, Ordering::SeqCst);
-        let mut since = self.since_checkpoint.lock();
+        self.journal.imports.lock().step_back(time_ms);
+        self.removals.last_evict_ms.fetch_min(time_ms, Ordering::SeqCst);
+        let mut since = self.checkpoints.since.lock();
         since.time_ms = since.time_ms.min(time_ms);
         since.changes += 1;
         Ok(())

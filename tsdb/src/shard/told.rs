@@ -1,13 +1,13 @@
 //! What callers other than apply ask of the replicated state, kept beside it: nobody waits for them while an entry is applied.
 
 use super::fence::MapState;
+use super::locks::RwLock;
 use crate::cold::ColdState;
 use crate::entry::{Limits, RulesVersion, Twin};
 use crate::metadata::Families;
 use crate::state::{ElectionTimes, Elections, KeptSeries, Replicated, Tombstones, covering};
 use crate::store::Day;
 use model::Timestamp;
-use parking_lot::RwLock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 

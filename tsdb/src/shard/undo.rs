@@ -7,10 +7,10 @@ use super::{DayVersion, Shard};
 use crate::entry::Settlement;
 use crate::head::{Decoded, Head};
 use crate::select::select;
+use crate::shard::locks::RwLockWriteGuard;
 use crate::state::{Replicated, Tombstone};
 use crate::store::Day;
 use model::SeriesId;
-use parking_lot::RwLockWriteGuard;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ impl Shard {
             state.cold.restart_thaws(first_ms, last_ms);
         }
         self.told.all(state);
-        undone.iter().for_each(|tombstone| self.changes.lock().note(tombstone.first_ms, tombstone.last_ms, log_index));
+        undone.iter().for_each(|tombstone| self.journal.changes.lock().note(tombstone.first_ms, tombstone.last_ms, log_index));
         self.note_change();
         // Compaction acts only on what a checkpoint holds.
         self.request_checkpoint();

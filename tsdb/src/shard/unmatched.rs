@@ -52,7 +52,7 @@ impl Shard {
         let Some(progress_ms) = times.progress_ms else { return Ok(ordinals) };
         let kept = self.told.kept();
         let replica = HaReplica::id(twin.replica, self.told.placement_key());
-        let mut suspects = self.suspects.lock();
+        let mut suspects = self.leader.suspects.lock();
         let head = self.head.read();
         let mut predicted = 0;
         for row in Rows::new(rows) {
@@ -92,14 +92,14 @@ impl Shard {
     /// Returns what this replica has found as the leader. O(tracked series).
     #[must_use]
     pub fn unmatched_series(&self) -> UnmatchedReport {
-        let mut suspects = self.suspects.lock();
+        let mut suspects = self.leader.suspects.lock();
         self.clear_matched(&mut suspects);
         suspects.report()
     }
 
     /// Stops tracking the series that are no longer sent, or have been stored. Call it every few seconds; most calls return at once.
     pub fn sweep_unmatched(&self, now_ms: Timestamp) {
-        let mut suspects = self.suspects.lock();
+        let mut suspects = self.leader.suspects.lock();
         if suspects.expire(now_ms) {
             self.clear_matched(&mut suspects);
         }

@@ -60,7 +60,7 @@ impl Shard {
             return Ok(Some(DayVolume::default()));
         }
         let before = day.0.checked_sub(1).map(Day).filter(|before| before.first_ms() >= dropped_before_ms);
-        let listing = self.listing.read();
+        let listing = self.checkpoints.listing.read();
         let (store, HeadDay { metrics, mut series_before, times_ms }) = (self.store().view(), self.head_day(day, before));
         drop(listing);
 

@@ -17,6 +17,7 @@ use crate::import::HaReplica;
 use crate::metadata::FamilyMetadata;
 use crate::metrics;
 use crate::record::{Content, Exemplar, Item, Record, Value};
+use crate::shard::locks::RwLockWriteGuard;
 use crate::state::{Replicated, Stored, hour_of, minute_of};
 use crate::store::Day;
 use crate::verdict::{FirstError, PartVerdict, Refusal};
@@ -28,7 +29,6 @@ use model::labels::METRIC_NAME;
 use model::planted::{self, Bug};
 use model::sample::is_stale;
 use model::{Labels, Timestamp};
-use parking_lot::RwLockWriteGuard;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -184,7 +184,7 @@ impl<'a> Writer<'a> {
         }
         if let Some((first_ms, last_ms)) = self.written {
             state.version_days(first_ms, last_ms, self.log_index);
-            self.shard.changes.lock().note(first_ms, last_ms, self.log_index);
+            self.shard.journal.changes.lock().note(first_ms, last_ms, self.log_index);
         }
         self.verdict.exemplars_dropped += self.early_exemplars.values().map(|exemplars| exemplars.len() as u32).sum::<u32>();
         let shortest_distance_ms = Some(self.shortest_distance_ms).filter(|ms| *ms < i64::MAX);

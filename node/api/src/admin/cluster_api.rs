@@ -129,7 +129,7 @@ fn number(text: &str) -> Result<u64, ApiError> {
 }
 
 pub(super) fn is_lost_disk(node: &ApiHandle, meta: &MetaState, store: &StoreRecord) -> bool {
-    node.cluster().is_silent(store.store_id) && is_former(meta, store)
+    !node.cluster().health().is_reachable(model::StoreId(store.store_id)) && is_former(meta, store)
 }
 
 /// As [`store_of`], but a name means the lost disk of that node while one is listed.

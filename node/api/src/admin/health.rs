@@ -25,7 +25,7 @@ mod refusals;
 mod tests;
 
 pub use agreement::compare_with_cluster;
-pub(crate) use agreement::{WRONG_KEY, shown_difference};
+pub(crate) use agreement::shown_difference;
 pub(crate) use assess::{assess, is_former};
 pub(crate) use key_files::keys as encryption_keys;
 pub(crate) use monitor::Monitor;

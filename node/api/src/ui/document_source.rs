@@ -5,7 +5,7 @@ use crate::http::params::asks_for_stale_reads;
 use crate::prometheus::gaps::marked;
 use axum::http::request::Parts;
 use axum::response::Response;
-use cluster::majority::NoMajority;
+use cluster::health::NoMajority;
 use control_groups::Machines;
 use db_client::CallError;
 use documents::{Request, Transport};
@@ -51,7 +51,7 @@ impl StaleDocuments {
     fn of(node: &ApiHandle, workspace: &str) -> Option<Self> {
         let cluster = node.cluster();
         let group = cluster.meta().workspace(workspace)?.record.control_group.map(ShardId);
-        let cause = group.into_iter().chain([ShardId::META]).find_map(|group| cluster.missing_majority(group))?;
+        let cause = group.into_iter().chain([ShardId::META]).find_map(|group| cluster.health().missing_majority(group))?;
         let Some(group) = group else { return Some(Self { cause, replica: None }) };
         Some(Self { cause, replica: Some(cluster.groups().group(group)?.replica()) })
     }

@@ -22,7 +22,7 @@ const NO_OWN_ID: &str = "the cluster has not taken its new ID yet";
 
 /// Whether `--cold.read-only` marks the cluster as a copy. A clone with its own ID has its own folder.
 fn is_read_only(node: &ClusterHandle) -> bool {
-    let mut others = node.conditions().all().into_iter().filter(|(store, _)| !node.is_silent(store.0));
+    let mut others = node.health().all_conditions().into_iter().filter(|(store, _)| node.health().is_reachable(*store));
     let has_flag = node.config().cold.read_only || others.any(|(_, conditions)| conditions.cold.is_some_and(|cold| cold.is_read_only));
     has_flag && !node.copies().has(Restriction::SharedColdFolder)
 }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`LocalNode`] | The settings, tasks, clock and workers of this process |
 //! | [`Metadata`] | Reads, watches and changes the cluster metadata |
-//! | [`Peers`] | Which other nodes are alive |
+//! | [`Peers`] | The addresses and the health of the other nodes |
 //! | [`Messenger`] | Sends a message to the same service on another node, or on the leader of a workspace |
 //! | [`leadership`], [`state`] | Leads a workspace, and changes what its control group replicates |
 //! | [`write`](mod@write), [`scrape`] | Write samples, and the bodies of scrapes |
@@ -30,6 +30,7 @@ pub mod write;
 
 pub use cluster::contents::{ContentUnavailable, Fetched};
 pub use cluster::egress::EgressFault;
+pub use cluster::health::thresholds;
 pub use cluster::identity::random_hex;
 pub use cluster::meta_client::MetaError;
 pub use cluster::time::NoTime;

@@ -7,6 +7,7 @@ use base::memory::Shares;
 use base::span::Tracer;
 use base::task::Tasks;
 use cluster::exposition::Exposition;
+use cluster::health::HealthSnapshot;
 use cluster::time::ClusterTime;
 use futures::future::BoxFuture;
 use meta::service::Definition;
@@ -39,8 +40,6 @@ pub trait LocalNode: Debug + Send + Sync {
     fn started(&self) -> u64;
     /// Whether it may lead, and take work from other nodes.
     fn is_fit(&self) -> bool;
-    /// Whether it has been impaired recently.
-    fn is_on_probation(&self) -> bool;
     /// Shows a fault in the cluster status. The caller repeats this after each [`RECHECK_PAUSE`](crate::reach::RECHECK_PAUSE) while it lasts.
     fn report_egress_fault(&self, fault: EgressFault);
     /// The free space of its data directory at the last measurement, or [`u64::MAX`] if there is none.
@@ -88,26 +87,18 @@ impl dyn Metadata {
     }
 }
 
-/// What this node knows about the liveness of the others.
+/// What this node knows about the others.
 pub trait Peers: Debug + Send + Sync {
     /// The other stores, with their RPC addresses.
     fn others(&self) -> BTreeMap<StoreId, String>;
     /// Every RPC address at which another node may be.
     fn addresses(&self) -> Vec<String>;
-    /// The [`LocalNode::started`] of each other store.
-    fn process_starts(&self) -> BTreeMap<StoreId, u64>;
-    /// The other stores that are not [fit](LocalNode::is_fit).
-    fn unfit_stores(&self) -> BTreeSet<StoreId>;
-    /// Whether a store counts as unreachable.
-    fn is_silent(&self, store: StoreId) -> bool;
-    /// Whether a store has not answered for `time`, or never.
-    fn is_silent_for(&self, store: StoreId, time: Duration) -> bool;
-    /// Whether a store is impaired, or the link to it is.
-    fn should_avoid(&self, store: StoreId) -> bool;
+    /// What each node may be used for now.
+    fn health(&self) -> HealthSnapshot;
     /// Completes when a request to a store is no longer worth waiting for. A hung node keeps its connections open.
     fn unresponsive(&self, store: StoreId) -> BoxFuture<'_, ()>;
-    /// The shards that cannot take writes, if a store that has not answered for `silence` is down. O(replicas).
-    fn unwritable_shards(&self, meta: &MetaState, silence: Duration) -> BTreeSet<u64>;
+    /// The shards that cannot take writes. O(replicas).
+    fn unwritable_shards(&self, meta: &MetaState) -> BTreeSet<u64>;
     /// Whether a leader of the group confirms a read barrier within `timeout` of being asked.
     fn has_leader(&self, group: ShardId, timeout: Duration) -> BoxFuture<'_, bool>;
 }

@@ -25,14 +25,12 @@ impl Placement {
         Self { seed: xxh3_64(key.as_bytes()), failures: BTreeMap::new() }
     }
 
-    /// Returns a node that is neither silent, impaired, unfit nor draining, or else this node.
+    /// Returns a node that may take work, or else this node.
     pub fn choose(&mut self, local: &dyn LocalNode, metadata: &dyn Metadata, peers: &dyn Peers) -> StoreId {
         self.failures.retain(|_, failed| failed.elapsed() < AVOID_FOR);
-        let (meta, unfit) = (metadata.view().get(), peers.unfit_stores());
-        let is_avoided = |store: StoreId| peers.should_avoid(store) || (store == local.store_id() && local.is_on_probation());
-        let is_live =
-            |store: &StoreId| !peers.is_silent(*store) && !unfit.contains(store) && !meta.is_draining(*store) && !is_avoided(*store);
-        self.best(meta.stores.keys().copied().map(StoreId).filter(is_live)).unwrap_or(local.store_id())
+        let health = peers.health();
+        let meta = metadata.view().get();
+        self.best(meta.stores.keys().copied().map(StoreId).filter(|store| health.may_take_work(*store))).unwrap_or(local.store_id())
     }
 
     /// Makes a node that has failed at the task the last choice for a while.

@@ -97,7 +97,10 @@ pub fn publish(node: &ClusterHandle, meta: &MetaState, contents: FileContents) {
 
 /// Returns the digest that a reachable store has reported.
 fn reported_digest(node: &ClusterHandle, store: StoreId) -> Option<u64> {
-    node.conditions().read(store, |conditions| conditions.settings_digest).filter(|digest| *digest != 0 && !node.is_silent(store.0))
+    node.health()
+        .conditions(store)
+        .map(|conditions| conditions.settings_digest)
+        .filter(|digest| *digest != 0 && node.health().is_reachable(store))
 }
 
 /// Fetches the hashes that are missing or outdated, and forgets those that are no longer needed.
@@ -130,7 +133,7 @@ pub fn differences(node: &ClusterHandle, meta: &MetaState) -> Vec<SettingDiffere
     let of_peer = |store: StoreId| {
         let digest = reported_digest(node, store)?;
         let known = fetched.get(&store).into_iter().chain([&own.fingerprints]).find(|known| known.digest == digest)?;
-        let changed_ms = node.conditions().read(store, |conditions| conditions.settings_changed_ms)?;
+        let changed_ms = node.health().conditions(store)?.settings_changed_ms;
         (known.key_check == own.fingerprints.key_check).then(|| NodeSettings { fingerprints: Arc::clone(known), changed_ms })
     };
     let mut all: BTreeMap<u64, NodeSettings> = meta.stores.keys().filter_map(|store| Some((*store, of_peer(StoreId(*store))?))).collect();

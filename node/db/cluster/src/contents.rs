@@ -192,7 +192,7 @@ async fn find(node: &ClusterHandle, id: &ContentId) -> Option<Arc<str>> {
         return Some(text);
     }
     let (meta, mut peers) = (node.meta().get(), Vec::from_iter(node.others()));
-    peers.sort_by_cached_key(|(store, _)| (node.is_silent(store.0), meta.replica_on(ShardId::META, *store).is_none()));
+    peers.sort_by_cached_key(|(store, _)| (!node.health().is_reachable(*store), meta.replica_on(ShardId::META, *store).is_none()));
     for (store, address) in peers {
         if let Some(text) = Box::pin(ask(node, store, &address, id)).await {
             node.meta().contents().cache(id.clone(), Arc::clone(&text));

@@ -246,7 +246,8 @@ pub fn lift<'a>(node: &'a Arc<ClusterHandle>, restrictions: &[Restriction]) -> B
     Box::pin(async move {
         let is_changed = node.copies().keep_only(!lifted);
         save(node).await?;
-        let is_behind = || node.copies().reported.lock().iter().any(|(store, bits)| bits & lifted != 0 && !node.is_silent(store.0));
+        let is_behind =
+            || node.copies().reported.lock().iter().any(|(store, bits)| bits & lifted != 0 && node.health().is_reachable(*store));
         let spread = async {
             while is_behind() {
                 tokio::time::sleep(PAUSE).await;

@@ -88,11 +88,10 @@ impl ClusterHandle {
     /// would wait until there is room.
     #[must_use]
     pub fn is_out_of_room(&self, shard: ShardId) -> bool {
-        let (meta, is_fit) = (self.meta().get(), self.is_fit());
-        let unfit = self.liveness().unfit.read();
-        let cannot_lead = |store: StoreId| if store == self.store_id() { !is_fit } else { unfit.contains(&store) };
-        let is_short = |store: StoreId| meta.stores.get(&store.0).and_then(|record| record.disk).is_some_and(|disk| disk.is_short());
-        meta.shards.get(&shard.0).is_some_and(|record| record.voting_stores().all(|store| cannot_lead(store) && is_short(store)))
+        let health = self.health();
+        let cannot_lead = |store: StoreId| if store == health.store { !self.is_fit() } else { health.is_unfit(store) };
+        let is_full = |store: StoreId| health.is_short_of_space(store) && cannot_lead(store);
+        health.meta.shards.get(&shard.0).is_some_and(|record| record.voting_stores().all(is_full))
     }
 
     /// What was measured of the disk last; none where nothing is kept free, so that no store is ever short of room.

@@ -10,6 +10,7 @@ pub(crate) use start::MARK;
 pub use start::{StartError, check_start};
 
 use crate::bootstrap::known_nodes;
+use crate::health::thresholds::UNREACHABLE_AFTER;
 use crate::identity::Identity;
 use crate::view::MetaView;
 use base::config::Config;
@@ -20,8 +21,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A process that has not answered for this long gives way to another one of its store.
-const GONE_AFTER: Duration = Duration::from_secs(5);
 /// The refused processes that are remembered for each store.
 const RIVALS_MAX: usize = 8;
 const PREFIX: &str = "flotilla-process/";
@@ -149,7 +148,7 @@ impl Processes {
         }
         let now = self.clock.monotonic();
         if let Some(member) = self.members.lock().get_mut(&store).filter(|member| member.process != process.id) {
-            let is_running = answered_at != Some(member.address.as_str()) && now.saturating_sub(member.seen_at) <= GONE_AFTER;
+            let is_running = answered_at != Some(member.address.as_str()) && now.saturating_sub(member.seen_at) <= UNREACHABLE_AFTER;
             if is_running && member.contenders.len() < RIVALS_MAX {
                 member.contenders.entry(process.id).or_insert(now);
             }
@@ -202,10 +201,10 @@ mod tests {
             node.note_reply(TWO, process, address, clock.monotonic()).is_ok()
         };
         assert!(answer(&member, "b:1") && node.check(TWO, &copy).is_err() && !answer(&copy, "x:1") && answer(&member, "b:1"));
-        clock.advance(2 * GONE_AFTER);
+        clock.advance(2 * UNREACHABLE_AFTER);
         assert_eq!(node.check(TWO, &copy), Err(Refusal::Running { address: "b:1".into() }));
         assert!(node.check(TWO, &restarted).is_ok() && answer(&restarted, "b:1") && !answer(&moved, "c:1"));
-        clock.advance(2 * GONE_AFTER);
+        clock.advance(2 * UNREACHABLE_AFTER);
         assert!(answer(&moved, "c:1") && node.check(TWO, &copy).is_err());
         assert!(node.check(TWO, "tonic/0.14").is_ok(), "an older version does not describe itself");
         assert!(node.check(StoreId(1), &node.own()).is_ok() && node.check(StoreId(1), &process(9, "prod", "a:1")).is_err());

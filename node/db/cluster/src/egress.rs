@@ -3,12 +3,9 @@
 //! The services find this fault and move their own work. The node's replicas are sound, so it stays ready and keeps them.
 
 use crate::ClusterHandle;
+use crate::health::thresholds::EGRESS_FAULT_LIFETIME;
 use model::StoreId;
 use std::collections::BTreeMap;
-use std::time::Duration;
-
-/// How long a report of a fault counts unless it is repeated.
-const REPORT_LIFETIME: Duration = Duration::from_secs(12);
 
 /// What a node cannot connect to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,13 +36,13 @@ impl ClusterHandle {
         if !self.has_egress_fault(fault) {
             tracing::warn!(store = %self.store_id(), cause = EgressFault::CAUSE, "a node is impaired: {}", fault.description());
         }
-        self.conditions().egress_faults.write().insert(fault, self.clock().monotonic() + REPORT_LIFETIME);
+        self.observe(|seen, now| seen.egress_faults.insert(fault, now + EGRESS_FAULT_LIFETIME));
     }
 
     /// Whether this node has reported a fault recently.
     #[must_use]
     pub fn has_egress_fault(&self, fault: EgressFault) -> bool {
-        self.conditions().egress_faults.read().get(&fault).is_some_and(|until| self.clock().monotonic() < *until)
+        self.observations().read().egress_faults.get(&fault).is_some_and(|until| self.clock().monotonic() < *until)
     }
 
     /// Returns one fault for each reachable node that has any.
@@ -53,7 +50,7 @@ impl ClusterHandle {
     pub fn egress_faults(&self) -> BTreeMap<StoreId, EgressFault> {
         let own = [EgressFault::Targets, EgressFault::Receivers].into_iter().find(|fault| self.has_egress_fault(*fault));
         let mut faults = BTreeMap::from_iter(own.map(|fault| (self.store_id(), fault)));
-        for (store, conditions) in self.conditions().all().into_iter().filter(|(store, _)| !self.is_silent(store.0)) {
+        for (store, conditions) in self.health().all_conditions().into_iter().filter(|(store, _)| self.health().is_reachable(*store)) {
             if conditions.lacks_route_to_targets {
                 faults.insert(store, EgressFault::Targets);
             } else if conditions.lacks_route_to_receivers {

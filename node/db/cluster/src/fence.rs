@@ -36,7 +36,7 @@ pub fn add(node: &Arc<ClusterHandle>, stores: BTreeSet<u64>) -> BoxFuture<'_, io
         }
         let node = Arc::clone(node);
         task::blocking(move || {
-            let _writing = node.liveness().fence_file.lock();
+            let _writing = node.address_book().fence_file.lock();
             let all: BTreeSet<u64> = node.raft_identity().fenced().into_iter().map(|store| store.0).chain(stores).collect();
             replace_json(&node.config().node.data, FILE, &all)?;
             tracing::warn!(stores = ?all, "these stores were declared lost and are refused from now on");

@@ -1,16 +1,14 @@
 //! The handle that the functions of this crate take.
 
+use crate::addresses::AddressBook;
 use crate::agreement::{self, SettingHashes};
-use crate::availability::{self, Availability};
 use crate::copies::Copies;
 use crate::disk::DiskState;
 use crate::duplicates::Processes;
 use crate::exposition::Exposition;
+use crate::health::HealthObservations;
 use crate::identity::Identity;
-use crate::liveness::Liveness;
-use crate::peer_conditions::PeerConditions;
 use crate::peers::Peers;
-use crate::progress::Progress;
 use crate::second_look::SecondLook;
 use crate::stopping::StopIntent;
 use crate::time::ClusterTime;
@@ -21,10 +19,11 @@ use base::memory::Shares;
 use base::span::Tracer;
 use base::task::{self, Tasks};
 use model::{Clock, StoreId};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use rand::RngExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use tokio::task::JoinError;
 
 /// What a [`ClusterHandle`] is made from.
@@ -78,12 +77,12 @@ pub struct ClusterHandle {
     queries: Lane,
     exposition: Option<Exposition>,
     is_shutting_down: Arc<AtomicBool>,
-    conditions: PeerConditions,
     setting_hashes: SettingHashes,
     stop_intent: StopIntent,
-    availability: Availability,
-    liveness: Liveness,
-    progress: Progress,
+    address_book: AddressBook,
+    observations: RwLock<Arc<HealthObservations>>,
+    /// The monotonic time at which a request last ended for lack of a majority.
+    gave_up_at: Mutex<Option<Duration>>,
     disk_state: Arc<DiskState>,
 }
 
@@ -108,12 +107,11 @@ impl ClusterHandle {
             started,
             queries: Lane::for_queries(),
             is_shutting_down: Arc::default(),
-            conditions: PeerConditions::default(),
             setting_hashes: SettingHashes::default(),
             stop_intent: StopIntent::default(),
-            availability: Availability::default(),
-            liveness: Liveness::default(),
-            progress: Progress::default(),
+            address_book: AddressBook::default(),
+            observations: RwLock::default(),
+            gave_up_at: Mutex::default(),
             disk_state: Arc::new(DiskState::new(reserve_spent)),
             config,
             clock,
@@ -285,12 +283,6 @@ impl ClusterHandle {
         task::blocking(move || work(&stop)).await
     }
 
-    /// Problems that other nodes reported.
-    #[must_use]
-    pub fn conditions(&self) -> &PeerConditions {
-        &self.conditions
-    }
-
     /// The hashes of the settings of this node and of those that differ.
     #[must_use]
     pub fn setting_hashes(&self) -> &SettingHashes {
@@ -301,22 +293,16 @@ impl ClusterHandle {
         &self.stop_intent
     }
 
-    /// Which replicas do not run, here and on other nodes.
-    #[must_use]
-    pub fn availability(&self) -> &Availability {
-        &self.availability
+    pub(crate) fn address_book(&self) -> &AddressBook {
+        &self.address_book
     }
 
-    /// What other nodes have reported in their ping replies.
-    #[must_use]
-    pub fn liveness(&self) -> &Liveness {
-        &self.liveness
+    pub(crate) fn observations(&self) -> &RwLock<Arc<HealthObservations>> {
+        &self.observations
     }
 
-    /// Which nodes are impaired.
-    #[must_use]
-    pub fn progress(&self) -> &Progress {
-        &self.progress
+    pub(crate) fn gave_up_at(&self) -> &Mutex<Option<Duration>> {
+        &self.gave_up_at
     }
 
     /// The free space of the data disk.
@@ -329,7 +315,7 @@ impl ClusterHandle {
     #[must_use]
     pub fn metrics_text(&self) -> Option<String> {
         crate::metrics::set_halted_replicas(self.groups.halted().len());
-        availability::publish_metrics(self);
+        crate::monitor::publish_metrics(self);
         self.publish_traffic();
         let groups: Vec<_> = self.groups.list().iter().map(raft::Group::status).collect();
         let recorded = self.exposition.as_ref()?.render();
@@ -340,14 +326,6 @@ impl ClusterHandle {
     #[must_use]
     pub fn store_id(&self) -> StoreId {
         self.raft_identity.store()
-    }
-
-    /// Whether this node may lead: it has room for what is written, knows the time, has the cluster's key, is not being drained, and has
-    /// not been impaired recently.
-    #[must_use]
-    pub fn is_fit(&self) -> bool {
-        let is_staying = !self.is_shutting_down() && !self.disk_state.is_full() && !self.conditions.has_wrong_key();
-        is_staying && !self.is_on_probation() && self.time.now().is_ok() && !self.meta.get().is_draining(self.store_id())
     }
 
     /// The cluster's id, empty before it is known.

@@ -1,7 +1,7 @@
-//! A node's view of its cluster: its identity, bootstrap, cluster time, the liveness of other nodes, and the client of the meta group.
+//! A node's view of its cluster: its identity, bootstrap, cluster time, the health of all nodes, and the client of the meta group.
 
+mod addresses;
 pub mod agreement;
-pub mod availability;
 pub mod bootstrap;
 pub mod contents;
 pub mod copies;
@@ -11,22 +11,21 @@ pub mod egress;
 pub mod exposition;
 pub mod fence;
 mod handle;
+pub mod health;
 pub mod identity;
 mod leadership;
-pub mod liveness;
-pub mod majority;
 pub mod meta_client;
 pub mod meta_sync;
 pub mod metrics;
-pub mod peer_conditions;
+pub mod monitor;
 pub mod peers;
 mod pinger;
-pub mod progress;
 pub mod propagation;
 pub mod second_look;
 pub mod stopping;
 pub mod time;
 pub mod view;
+mod waits;
 pub mod watch;
 
 pub use handle::{ClusterHandle, ClusterParts};

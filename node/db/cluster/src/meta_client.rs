@@ -62,7 +62,7 @@ pub fn store_report(config: &Config, incarnation: &str) -> StoreReport {
 /// See [`MetaError`].
 pub fn propose(node: &ClusterHandle, command: MetaCommand) -> BoxFuture<'_, Result<MetaResponse, MetaError>> {
     Box::pin(async move {
-        if node.conditions().has_wrong_key() && needs_cluster_key(&command) {
+        if node.health().has_wrong_key() && needs_cluster_key(&command) {
             return Err(MetaError::WrongKey);
         }
         let bytes = command.encode();
@@ -148,12 +148,12 @@ async fn propose_once(node: &ClusterHandle, command: Bytes, deadline: Instant) -
         };
         match outcome {
             Ok(answer) => return Ok(answer),
-            Err(ProposeError::NotLeader { leader: Some((_, store)) }) if store != node.store_id() && !node.is_impaired() => {
+            Err(ProposeError::NotLeader { leader: Some((_, store)) }) if store != node.store_id() && !node.health().is_impaired() => {
                 return forward(node, &node.others().remove(&store).into_iter().collect::<Vec<_>>(), command, deadline).await;
             }
             // A replica that was removed from the group, or has stopped, knows no leader for ever. One on an impaired node may know an old one.
             Err(ProposeError::NotLeader { leader: None } | ProposeError::Stopped) => {}
-            Err(ProposeError::NotLeader { .. }) if node.is_impaired() => {}
+            Err(ProposeError::NotLeader { .. }) if node.health().is_impaired() => {}
             Err(e) => return Err((e.to_string(), e == ProposeError::Unknown)),
         }
     }

@@ -95,9 +95,9 @@ pub fn fetch_from_majority(node: &ClusterHandle) -> BoxFuture<'_, bool> {
         let mut addresses = BTreeSet::from([node.config().rpc.advertise_address.to_string()]);
         let mut peers: Vec<_> = node.others().into_iter().rev().collect();
         peers.retain(|(store, address)| addresses.insert(address.clone()) && voters.contains(store));
-        peers.sort_by_cached_key(|(store, _)| (node.is_silent(store.0), !members.contains(store)));
+        peers.sort_by_cached_key(|(store, _)| (!node.health().is_reachable(*store), !members.contains(store)));
         let (mut peers, mut answered) = (peers.into_iter(), BTreeSet::from([node.store_id()]));
-        while [&members, &voters].iter().all(|all| all.intersection(&answered).count() * 2 <= all.len()) {
+        while [&members, &voters].iter().all(|all| !model::is_majority(all.intersection(&answered).count(), all.len())) {
             let Some((store, address)) = peers.next() else { return false };
             if matches!(fetch(node, &address).await, Some(Ok(()))) {
                 answered.insert(store);

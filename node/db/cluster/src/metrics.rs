@@ -1,6 +1,6 @@
 //! This crate's metrics: their names, their help texts, and typed functions that update them.
 
-use crate::progress::Report;
+use crate::health::Report;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use raft::transport::Exchanged;
 

@@ -47,20 +47,20 @@ impl ClusterHandle {
     /// Returns the other stores that answer and have been told to stop.
     #[must_use]
     pub fn stopping_stores(&self, meta: &MetaState) -> Vec<u64> {
-        let is_stopping = |store: &u64| self.conditions().read(StoreId(*store), |conditions| conditions.is_stopping) == Some(true);
+        let is_stopping = |store: &u64| self.health().conditions(StoreId(*store)).is_some_and(|conditions| conditions.is_stopping);
         self.reachable_others(meta).filter(is_stopping).collect()
     }
 
     /// Whether every other store that answers is stopping or waits to. No redundancy will then come back.
     #[must_use]
     pub fn are_all_others_stopping(&self, meta: &MetaState) -> bool {
-        let read =
-            |store: u64| self.conditions().read(StoreId(store), |conditions| conditions.is_stopping || conditions.is_waiting_to_stop);
-        self.reachable_others(meta).all(|store| read(store) == Some(true))
+        let health = self.health();
+        let stops = |store| health.conditions(StoreId(store)).is_some_and(|reported| reported.is_stopping || reported.is_waiting_to_stop);
+        self.reachable_others(meta).all(stops)
     }
 
     fn reachable_others<'a>(&'a self, meta: &'a MetaState) -> impl Iterator<Item = u64> + 'a {
-        meta.stores.keys().copied().filter(|store| *store != self.store_id().0 && !self.is_silent(*store))
+        meta.stores.keys().copied().filter(|store| *store != self.store_id().0 && self.health().is_reachable(StoreId(*store)))
     }
 }
 

@@ -118,7 +118,7 @@ impl ClusterTime {
         let mut offsets: Vec<i64> = fresh.map(|(offset, _)| *offset).collect();
         offsets.push(own.saturating_sub(millis(monotonic)));
         let nodes = readings.peers.len() + 1;
-        let needed = nodes / 2 + 1;
+        let needed = model::quorum::majority_of(nodes);
         if offsets.len() < needed {
             return Err(NoTime::NoMajority { known: offsets.len(), nodes, needed });
         }

@@ -65,7 +65,10 @@ async fn ping(node: &ClusterHandle, address: &str, pinger: &mut Pinger) {
         note_reply(node, address, sent, reply);
         pinger.connect(node, address).await;
     } else {
-        node.others().into_iter().filter(|(_, known)| known == address).for_each(|(store, _)| node.note_ping(store, None));
+        node.others()
+            .into_iter()
+            .filter(|(_, known)| known == address)
+            .for_each(|(store, _)| node.observe(|seen, now| seen.note_lost_ping(store, now)));
     }
 }
 
@@ -83,31 +86,18 @@ fn note_reply(node: &ClusterHandle, address: &str, sent: Duration, reply: PingRe
         return node.fatal().call(&FatalError::DeclaredLost { store: node.store_id() });
     }
     refuse_old_image(node, reply.heard_synced);
-    if reply.unfit {
-        node.liveness().unfit.write().insert(store);
-    } else {
-        node.liveness().unfit.write().remove(&store);
-    }
     let trip = node.clock().monotonic().saturating_sub(sent);
-    let earlier_start = node.liveness().heard_starts.write().insert(store, reply.started);
-    if earlier_start != Some(reply.started) {
-        node.progress().note_restart(store);
-    }
-    node.note_ping(store, Some(trip));
-    node.progress().note_report(store, reply.progress.map(Into::into));
-    node.conditions().record(store, reply.conditions);
-    node.availability().note_report(store, &reply.stopped);
-    node.liveness().heard_at.write().insert(store, node.clock().monotonic());
-    let mut synced = node.liveness().heard_synced.write();
+    let mut synced = node.address_book().heard_synced.write();
     let known = synced.entry(store).or_default();
     *known = reply.synced.max(*known);
     drop(synced);
     node.time().observe(store, reply.now_ms, sent + trip / 2);
+    node.observe(|seen, now| seen.note_reply(reply, trip, now));
     // Listing the others for each reply would make a round quadratic in their number.
-    let is_heard = node.liveness().heard.read().get(&store).map(|heard| heard == address);
+    let is_heard = node.address_book().heard.read().get(&store).map(|heard| heard == address);
     let is_registered = || node.meta().get().stores.get(&store.0).is_some_and(|record| record.report.rpc_address == address);
     if !is_heard.unwrap_or_else(is_registered) && node.others().get(&store).is_none_or(|known| known != address) {
-        node.liveness().heard.write().insert(store, address.to_owned());
+        node.address_book().heard.write().insert(store, address.to_owned());
     }
 }
 

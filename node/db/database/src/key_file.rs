@@ -156,7 +156,8 @@ impl Rotation {
     fn rewraps(&self, meta: &MetaState) -> bool {
         let has_keys =
             |store: &u64| meta.key_files.stores.get(store).is_some_and(|report| self.needed.iter().all(|id| report.keys.contains(id)));
-        let first = meta.stores.keys().copied().find(|store| has_keys(store) && !self.cluster().is_silent(*store));
+        let first =
+            meta.stores.keys().copied().find(|store| has_keys(store) && self.cluster().health().is_reachable(model::StoreId(*store)));
         first == Some(self.cluster().store_id().0)
     }
 

@@ -53,9 +53,9 @@ impl Database {
         tasks.spawn("group recovery", placement::recovery::run(Arc::clone(&self.placement)));
         tasks.spawn("clocks", watch::clocks(Arc::clone(&self.cluster)));
         let db = self.storage.db().clone();
-        let oldest_calls = move || cluster::progress::OldestCalls { read: db.oldest_read(), write: db.oldest_write() };
-        tasks.spawn("progress", cluster::progress::run(Arc::clone(&self.cluster), oldest_calls));
-        tasks.spawn("link probes", cluster::progress::run_probes(Arc::clone(&self.cluster)));
+        let oldest_calls = move || cluster::health::OldestCalls { read: db.oldest_read(), write: db.oldest_write() };
+        tasks.spawn("progress", cluster::monitor::run(Arc::clone(&self.cluster), oldest_calls));
+        tasks.spawn("link probes", cluster::monitor::run_probes(Arc::clone(&self.cluster)));
         tasks.spawn("metrics upkeep", cluster::exposition::run(Arc::clone(&self.cluster)));
         tasks.spawn("meta fetch", watch::meta(Arc::clone(&self.cluster)));
         tasks.spawn("definition contents", cluster::contents::run(Arc::clone(&self.cluster)));

@@ -71,10 +71,6 @@ impl LocalNode for Database {
         self.cluster.is_fit()
     }
 
-    fn is_on_probation(&self) -> bool {
-        self.cluster.is_on_probation()
-    }
-
     fn report_egress_fault(&self, fault: EgressFault) {
         self.cluster.report_egress_fault(fault);
     }
@@ -127,32 +123,16 @@ impl Peers for Database {
         self.cluster.addresses()
     }
 
-    fn process_starts(&self) -> BTreeMap<StoreId, u64> {
-        self.cluster.liveness().process_starts()
-    }
-
-    fn unfit_stores(&self) -> BTreeSet<StoreId> {
-        self.cluster.liveness().unfit_stores()
-    }
-
-    fn is_silent(&self, store: StoreId) -> bool {
-        self.cluster.is_silent(store.0)
-    }
-
-    fn is_silent_for(&self, store: StoreId, time: Duration) -> bool {
-        self.cluster.is_silent_for(store, time)
-    }
-
-    fn should_avoid(&self, store: StoreId) -> bool {
-        self.cluster.should_avoid(store)
+    fn health(&self) -> cluster::health::HealthSnapshot {
+        self.cluster.health()
     }
 
     fn unresponsive(&self, store: StoreId) -> BoxFuture<'_, ()> {
         self.cluster.while_heard(store, pending::<()>()).map(drop).boxed()
     }
 
-    fn unwritable_shards(&self, meta: &MetaState, silence: Duration) -> BTreeSet<u64> {
-        self.cluster.unwritable_shards(meta, silence)
+    fn unwritable_shards(&self, meta: &MetaState) -> BTreeSet<u64> {
+        self.cluster.unwritable_shards(meta)
     }
 
     fn has_leader(&self, group: ShardId, timeout: Duration) -> BoxFuture<'_, bool> {

@@ -8,7 +8,6 @@ use model::ShardId;
 use model::generation::Generation;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 use storage::StorageHandle;
 use storage::read::fragment_service::{KnownMap, ready};
 use storage::read::unsent;
@@ -20,8 +19,6 @@ use tsdb::forward::{ForwardEntry, Position, Progress, RoundId};
 use tsdb::metadata::Known;
 use tsdb::view::UnsentPage;
 
-const LEADER_SILENCE: Duration = Duration::from_secs(2);
-
 impl Shards for Database {
     fn led(&self, shards: BTreeSet<u64>) -> Vec<Arc<dyn LedShard>> {
         let mut led: Vec<Arc<dyn LedShard>> = Vec::new();
@@ -29,7 +26,7 @@ impl Shards for Database {
             let status = local.group.status();
             if status.is_leader {
                 led.push(Arc::new(ShardTerm { storage: Arc::clone(&self.storage), local, term: status.term }));
-            } else if local.group.is_asleep() && status.leader.is_none_or(|(_, store)| self.cluster.is_silent_for(store, LEADER_SILENCE)) {
+            } else if local.group.is_asleep() && status.leader.is_none_or(|(_, store)| !self.cluster.health().is_present(store)) {
                 local.group.stir();
             }
         }

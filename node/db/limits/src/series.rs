@@ -289,10 +289,11 @@ async fn exchange(node: &Arc<LimitsHandle>, meta: &MetaState, mut common: Budget
         let has_replica = |shard| meta.shards.get(&shard).is_some_and(|shard| shard.replicas.iter().any(|replica| replica.store == store));
         BudgetsRequest { wanted: wanted.iter().filter(|budgets| has_replica(budgets.shard)).cloned().collect(), ..common.clone() }
     };
-    let remote = node.cluster().others().into_iter().filter(|(store, _)| !node.cluster().is_silent(store.0)).map(|(store, address)| {
-        let message = request(request_for(store.0), TIMEOUT);
-        async move { Some((store.0, node.cluster().peers().client(&address).ok()?.budgets(message).await.ok()?.into_inner())) }
-    });
+    let remote =
+        node.cluster().others().into_iter().filter(|(store, _)| node.cluster().health().is_reachable(*store)).map(|(store, address)| {
+            let message = request(request_for(store.0), TIMEOUT);
+            async move { Some((store.0, node.cluster().peers().client(&address).ok()?.budgets(message).await.ok()?.into_inner())) }
+        });
     let own = request_for(node.cluster().store_id().0);
     let (remote, local) = futures::join!(join_all(remote), serve(node, &own));
     remote.into_iter().flatten().chain([(node.cluster().store_id().0, local)]).collect()

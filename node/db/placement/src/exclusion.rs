@@ -4,7 +4,6 @@
 //! refuse it, and elect another leader.
 
 use crate::PlacementHandle;
-use cluster::availability::Overview;
 use model::StoreId;
 use std::collections::BTreeSet;
 
@@ -18,14 +17,14 @@ pub(crate) struct Exclusion {
 impl Exclusion {
     /// Excludes the stores that were impaired in the previous round too, so that they get one round for a transfer.
     pub(crate) fn round(&mut self, node: &PlacementHandle) {
-        let impaired: BTreeSet<StoreId> = node.cluster().progress().impaired().into_keys().collect();
+        let impaired: BTreeSet<StoreId> = node.cluster().health().impaired().into_keys().collect();
         let excluded = &impaired & &self.impaired;
         if !excluded.is_empty() || !self.excluded.is_empty() {
             let meta = node.cluster().meta().get();
-            let overview = Overview::of(node.cluster(), &meta);
+            let overview = node.cluster().availability(&meta);
             for group in node.cluster().groups().list() {
                 // A slow leader is better than none.
-                let is_replaceable = overview.has_quorum_of(&meta, &group, |store| !excluded.contains(&store));
+                let is_replaceable = overview.has_quorum_of(&meta, &group.status(), |store| !excluded.contains(&store));
                 let voters = group.status().voters.into_iter().filter(|(_, store)| is_replaceable && excluded.contains(store));
                 group.exclude_leaders(voters.map(|(replica, _)| replica).collect());
             }

@@ -1,12 +1,11 @@
 //! Transfers the leadership of a group to a live voter.
 
 use crate::{PlacementHandle, metrics};
+use cluster::health::Candidacy;
 use model::{ReplicaId, StoreId};
 use raft::{GroupStatus, MembershipError};
 use std::time::Duration;
 
-/// A store that has not answered for this long may be gone with the leaders that sleep on it.
-pub(crate) const SILENT_AFTER: Duration = Duration::from_secs(2);
 /// Time in which a voter takes a leadership over that it was handed.
 const TAKE_OVER_MAX: Duration = Duration::from_millis(500);
 /// Time in which a replica must accept the request for a transfer.
@@ -29,22 +28,17 @@ pub(crate) struct Heir {
 ///
 /// A leader with a full disk takes no writes at all, so it also accepts an unfit voter that stays and has free space.
 pub(crate) fn heirs<'a>(node: &'a PlacementHandle, status: &'a GroupStatus) -> impl Iterator<Item = Heir> + 'a {
-    let cluster = node.cluster();
-    let unfit = cluster.liveness().unfit_stores();
+    let health = node.cluster().health();
+    let is_full = node.cluster().disk_state().is_full();
     let last = status.last_log_index.unwrap_or(0);
     let others = status.voters.iter().filter(|(replica, _)| status.is_leader && **replica != status.replica);
-    let all = others.map(move |(replica, store)| {
-        let matched = status.matched.get(replica).copied().flatten().unwrap_or(0);
-        Heir { replica: *replica, store: *store, lag: last.saturating_sub(matched), is_unfit: unfit.contains(store) }
-    });
-    let takes_writes = move |store: StoreId| {
-        let meta = cluster.meta().get();
-        let is_short = meta.stores.get(&store.0).and_then(|record| record.disk).is_some_and(|disk| disk.is_short());
-        !is_short && !meta.is_draining(store) && !cluster.conditions().all().get(&store).is_some_and(|reported| reported.is_stopping)
-    };
-    let all = all.filter(move |heir| !heir.is_unfit || (cluster.disk_state().is_full() && takes_writes(heir.store)));
-    let all = all.filter(move |heir| !cluster.is_silent_for(heir.store, SILENT_AFTER) && !cluster.should_avoid(heir.store));
-    all.filter(|heir| heir.lag <= LAG_MAX)
+    others.filter_map(move |(replica, store)| {
+        let candidacy = health.candidacy(*store);
+        let lag = last.saturating_sub(status.matched.get(replica).copied().flatten().unwrap_or(0));
+        let is_unfit = candidacy != Candidacy::Fit;
+        let is_heir = lag <= LAG_MAX && (!is_unfit || (is_full && candidacy == Candidacy::LastResort));
+        is_heir.then_some(Heir { replica: *replica, store: *store, lag, is_unfit })
+    })
 }
 
 /// Asks a voter to lead in this replica's place. Until it does, nobody takes writes; if it does not, this replica stands for election again.
@@ -64,7 +58,7 @@ pub(crate) async fn hand_over(node: &PlacementHandle, group: &raft::Group, Heir 
     metrics::count_leader_transfer(if is_taken { "taken" } else { "not_taken" });
     if is_taken {
         tracing::info!(shard = %group.shard(), %store, "leadership transferred");
-    } else if group.status().is_leader && !node.cluster().is_impaired() {
+    } else if group.status().is_leader && !node.cluster().health().is_impaired() {
         // An impaired node tries again in every round, and has logged the cause.
         tracing::warn!(shard = %group.shard(), %store, "leadership transfer timed out");
     }

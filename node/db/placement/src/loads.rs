@@ -250,7 +250,7 @@ pub fn own(node: &PlacementHandle) -> LoadsReply {
 /// What the nodes that answer within `patience` count, this one included, by store. Those that were silent of late are not asked.
 pub fn of_all(node: &Arc<PlacementHandle>, patience: Duration) -> BoxFuture<'_, Vec<(StoreId, LoadsReply)>> {
     Box::pin(async move {
-        let answering = node.cluster().others().into_iter().filter(|(store, _)| !node.cluster().is_silent(store.0));
+        let answering = node.cluster().others().into_iter().filter(|(store, _)| node.cluster().health().is_reachable(*store));
         let asked = answering.map(|(store, address)| async move {
             let mut client = node.cluster().peers().client(&address).ok()?;
             let message = LoadsRequest { header: Some(header(&node.cluster().cluster_id(), node.cluster().store_id().0, patience)) };
@@ -294,8 +294,8 @@ async fn gather(node: &Arc<PlacementHandle>) {
 
 /// Sets the gauges of what the leader of the meta group watches over.
 fn show(node: &PlacementHandle, meta: &MetaState) {
-    let below = cluster::availability::Overview::of(node.cluster(), meta).groups_below_target(meta);
-    let silent = meta.stores.keys().filter(|store| node.cluster().is_silent(**store)).count();
+    let below = node.cluster().availability(meta).groups_below_target(meta);
+    let silent = meta.stores.keys().filter(|store| !node.cluster().health().is_reachable(StoreId(**store))).count();
     let pending = meta.workspaces.values().filter(|workspace| workspace.pending.is_some()).count();
     let draining = meta.stores.values().filter(|store| store.is_draining).count();
     metrics::set_cluster([below, meta.changes.len(), silent, pending, draining]);
@@ -308,7 +308,8 @@ fn shards_min(meta: &MetaState, initial_shards: u32) -> usize {
 
 async fn act(node: &Arc<PlacementHandle>, meta: &MetaState) -> Result<(), cluster::meta_client::MetaError> {
     let now = node.cluster().clock().monotonic();
-    let is_ready = |store: u64| !node.cluster().is_silent(store) && !meta.stores.get(&store).is_none_or(|s| s.is_draining);
+    let is_ready =
+        |store: u64| node.cluster().health().is_reachable(StoreId(store)) && !meta.stores.get(&store).is_none_or(|s| s.is_draining);
     let moves = node.plan_leader_moves(meta, is_ready, now);
     for (shard, store) in moves {
         tracing::info!(shard, store, "moving a leader to a less loaded store");

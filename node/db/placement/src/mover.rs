@@ -5,7 +5,7 @@
 
 mod step;
 
-use crate::handover::{self, SILENT_AFTER};
+use crate::handover;
 use crate::{PlacementHandle, metrics};
 use cluster::meta_client::{self, MetaError, propose};
 use futures::future::BoxFuture;
@@ -75,7 +75,7 @@ pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
 /// The members of a group whose nodes answer.
 fn reachable(node: &PlacementHandle, status: &GroupStatus) -> BTreeSet<ReplicaId> {
     let members = status.voters.iter().chain(&status.learners);
-    members.filter(|(_, store)| !node.cluster().is_silent_for(**store, SILENT_AFTER)).map(|(replica, _)| *replica).collect()
+    members.filter(|(_, store)| node.cluster().health().is_present(**store)).map(|(replica, _)| *replica).collect()
 }
 
 fn step_of(node: &PlacementHandle, meta: &MetaState, status: &GroupStatus, live: BTreeSet<ReplicaId>) -> Option<Step> {

@@ -19,8 +19,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Why a removed node is not ready.
-pub const REMOVED: &str = "this node was removed from the cluster; stop it, or start it with an empty data directory to join again";
 /// How often a node looks whether it has something to tell.
 const ROUND: Duration = Duration::from_millis(250);
 /// How long a leader looks on before it changes replicas.
@@ -59,7 +57,7 @@ pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
             let store = node.cluster().store_id();
             refresh_peers(&node);
             if node.cluster().meta().get().removed_stores.contains_key(&store.0) {
-                return tracing::error!("{REMOVED}");
+                return tracing::error!("{}", cluster::health::NotReady::Removed);
             }
             let before = std::mem::replace(&mut zone_mistake, zones::likely_mistake(&node.cluster().meta().get()));
             if let Some((zone, other)) = zone_mistake.as_ref().filter(|_| zone_mistake != before) {

@@ -139,7 +139,7 @@ fn shrinks_below_majority(state: &MetaState, silent: &BTreeSet<u64>, record: &Sh
     let staying = || record.replicas.iter().filter(|r| r.role == ReplicaRole::Voter && !remove.contains(&r.replica));
     let is_full = |store: u64| state.stores.get(&store).and_then(|s| s.disk).is_some_and(|disk| disk.free_bytes < disk.reserve_bytes);
     let works = |r: &&ReplicaRecord| !r.is_lost && !silent.contains(&r.store) && !state.silent.contains(&r.store) && !is_full(r.store);
-    added < remove.len() && (staying().filter(works).count() + added) * 2 <= staying().count() + added
+    added < remove.len() && !model::is_majority(staying().filter(works).count() + added, staying().count() + added)
 }
 
 fn is_free(state: &MetaState, record: &ShardRecord) -> bool {
@@ -221,7 +221,7 @@ fn repair(room: &Room<'_>, record: &ShardRecord) -> Option<Wanted> {
     let (keep, leave): (Vec<&ReplicaRecord>, Vec<&ReplicaRecord>) =
         voters.iter().partition(|r| !r.is_lost && !silent.contains(&r.store) && !room.state.is_draining(StoreId(r.store)));
     let answering = voters.iter().filter(|r| !r.is_lost && !silent.contains(&r.store)).count();
-    if answering * 2 <= voters.len() {
+    if !model::is_majority(answering, voters.len()) {
         // Nobody can change a group that has no majority: it waits for its replicas.
         return None;
     }

@@ -24,11 +24,13 @@ impl Silence {
     /// Observes from a node that has led the meta group for `led`.
     #[must_use]
     pub fn observe(node: &PlacementHandle, meta: &MetaState, led: Duration) -> Self {
-        let is_unusable = |store: u64| node.cluster().is_silent(store) || node.cluster().progress().impairment(StoreId(store)).is_some();
+        let health = node.cluster().health();
+        let impaired = health.impaired();
+        let is_unusable = |store: u64| !health.is_reachable(StoreId(store)) || impaired.contains_key(&StoreId(store));
         let unreachable = meta.stores.keys().copied().filter(|store| is_unusable(*store)).collect();
-        let (now_ms, now) = (node.cluster().time().now().ok(), node.cluster().clock().monotonic());
+        let now_ms = node.cluster().time().now().ok();
         let others = meta.stores.keys().copied().filter(|store| *store != node.cluster().store_id().0);
-        let silence = |store: u64| node.cluster().liveness().last_seen(StoreId(store)).map_or(led, |at| now.saturating_sub(at).min(led));
+        let silence = |store: u64| health.silence(StoreId(store)).map_or(led, |silence| silence.min(led));
         Self {
             unreachable,
             observed: others.map(|store| (store, silence(store))).collect(),

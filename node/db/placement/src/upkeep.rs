@@ -1,7 +1,7 @@
 //! What a node watches about itself: free disk space, its clock, and whether leadership is where the meta group prefers it.
 
 use crate::exclusion::Exclusion;
-use crate::handover::{SILENT_AFTER, hand_over, heirs};
+use crate::handover::{hand_over, heirs};
 use crate::{PlacementHandle, metrics};
 use base::task;
 use futures::future::{BoxFuture, join_all};
@@ -53,7 +53,7 @@ pub fn leadership(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
                     continue;
                 };
                 if let Some(heir) =
-                    heirs(&node, &status).find(|heir| heir.store == preferred && !node.cluster().availability().is_opening(preferred))
+                    heirs(&node, &status).find(|heir| heir.store == preferred && !node.cluster().health().is_opening(preferred))
                 {
                     transferred.insert(status.shard, Instant::now());
                     if !hand_over(&node, &group, heir).await {
@@ -117,11 +117,11 @@ pub fn hibernation(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
         loop {
             rounds.tick().await;
             exclusion.round(&node);
-            let starts = node.cluster().liveness().process_starts();
+            let impaired = node.cluster().health().impaired();
+            let starts = node.cluster().health().process_starts();
             let is_new = |store: &StoreId| starts.get(store) != known.get(store);
-            let silent =
-                node.cluster().others().into_keys().filter(|store| is_new(store) || node.cluster().is_silent_for(*store, SILENT_AFTER));
-            node.cluster().groups().hibernate(silent.chain(node.cluster().progress().impaired().into_keys()).collect()).await;
+            let silent = node.cluster().others().into_keys().filter(|store| is_new(store) || !node.cluster().health().is_present(*store));
+            node.cluster().groups().hibernate(silent.chain(impaired.into_keys()).collect()).await;
             known = starts;
         }
     })

@@ -156,7 +156,7 @@ impl Member {
 
     /// Whether a read of some of its shards would be stale now.
     pub(crate) fn expects_stale_reads(&self, node: &QueryHandle) -> bool {
-        let lacks_majority = |shard| node.cluster().missing_majority(shard).is_some();
+        let lacks_majority = |shard| node.cluster().health().missing_majority(shard).is_some();
         self.stale_reads.is_some() && shards_in_range(&self.workspace.record, i64::MIN, i64::MAX).into_iter().any(lacks_majority)
     }
 

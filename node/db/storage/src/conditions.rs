@@ -15,7 +15,7 @@ const UNPROTECTED_RPC: &str =
 pub fn own(node: &StorageHandle) -> Option<Conditions> {
     let conditions = Conditions {
         is_rpc_unprotected: is_rpc_unprotected(node.cluster().config()),
-        health: Some(node.cluster().health()).filter(|health| *health != Health::default()),
+        health: Some(node.cluster().findings()).filter(|health| *health != Health::default()),
         cold: cold::health::own(node),
         lacks_route_to_targets: node.cluster().has_egress_fault(EgressFault::Targets),
         lacks_route_to_receivers: node.cluster().has_egress_fault(EgressFault::Receivers),
@@ -39,7 +39,7 @@ pub fn log_at_start(config: &Config) {
 /// Returns one line for each condition of each node of the cluster. The last report of a store that `is_gone` is ignored.
 #[must_use]
 pub fn warnings(node: &StorageHandle, meta: &MetaState, is_gone: &dyn Fn(&StoreRecord) -> bool) -> Vec<String> {
-    let mut all = node.cluster().conditions().all();
+    let mut all = node.cluster().health().all_conditions();
     all.extend(own(node).map(|conditions| (node.cluster().store_id(), conditions)));
     let mut lines = Vec::from_iter(cold::health::pause(meta));
     for (store, conditions) in all {

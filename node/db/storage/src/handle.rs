@@ -210,7 +210,7 @@ impl StorageHandle {
     #[must_use]
     pub fn answering(&self, shard: ShardId) -> Option<Arc<LocalShard>> {
         let is_behind = |local: &LocalShard| self.cluster().disk_state().is_reserve_spent() && !local.group.status().is_leader;
-        self.shards.serving(shard).filter(|local| !is_behind(local) && !self.cluster().is_impaired())
+        self.shards.serving(shard).filter(|local| !is_behind(local) && !self.cluster().health().is_impaired())
     }
 
     /// Whether the process has time for what can wait.

@@ -18,17 +18,19 @@ impl LeaderHints {
         let group = node.shards().get(shard).map(|local| local.group.clone());
         let control_group =
             || meta.shards.get(&shard.0).filter(|record| record.is_control_group()).and_then(|_| node.cluster().groups().group(shard));
-        if let Some((_, store)) = group.or_else(control_group).filter(|_| !node.cluster().is_impaired()).and_then(|group| group.leader()) {
+        if let Some((_, store)) =
+            group.or_else(control_group).filter(|_| !node.cluster().health().is_impaired()).and_then(|group| group.leader())
+        {
             return Some(store);
         }
         if attempt == 0
             && let Some(store) = self.0.lock().get(&shard).copied()
-            && !node.cluster().should_avoid(store)
+            && !node.cluster().health().should_avoid(store)
         {
             return Some(store);
         }
         let mut voters: Vec<StoreId> = meta.shards.get(&shard.0)?.voting_stores().collect();
-        voters.sort_by_key(|store| node.cluster().should_avoid(*store));
+        voters.sort_by_key(|store| node.cluster().health().should_avoid(*store));
         voters.get(attempt % voters.len().max(1)).copied()
     }
 

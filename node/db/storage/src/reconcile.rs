@@ -8,7 +8,7 @@ use crate::shard::LocalShard;
 use crate::shard::machine::ShardMachine;
 use crate::shard::runner::{Runner, WriteQueue};
 use base::{compute, task};
-use cluster::availability::{Cause, Overview};
+use cluster::health::Unavailability;
 use cluster::meta_client;
 use futures::future::{BoxFuture, join_all};
 use meta::state::{ReplicaRecord, ReplicaRole, ShardRecord};
@@ -93,13 +93,13 @@ impl ReconcileError {
     }
 
     /// Classifies the error for status and for the decision to replace the replica.
-    pub(crate) fn cause(&self) -> Cause {
+    pub(crate) fn cause(&self) -> Unavailability {
         match self {
             Self::Store(StoreError::Sealed { source: OpenError::NoKey(_) | OpenError::NoBoot(_), .. } | StoreError::NotSealed(_))
             | Self::NoKey { .. }
-            | Self::Group(GroupError::MissingKey { .. }) => Cause::MissingKey,
-            Self::Group(GroupError::Lost(_)) => Cause::Lost,
-            _ => self.halt().map_or(Cause::Failed, Cause::from),
+            | Self::Group(GroupError::MissingKey { .. }) => Unavailability::MissingKey,
+            Self::Group(GroupError::Lost(_)) => Unavailability::Lost,
+            _ => self.halt().map_or(Unavailability::Failed, Unavailability::from),
         }
     }
 }
@@ -151,7 +151,7 @@ async fn reconcile(node: &Arc<StorageHandle>, meta: &MetaState, confirmed: &mut 
     if meta.cluster_id.is_none() {
         return true;
     }
-    node.cluster().availability().retain_listed(meta);
+    cluster::monitor::retain_listed(node.cluster(), meta);
     node.leaders().retain_listed(meta);
     let mut done = set_horizon(node, meta, confirmed).await;
     // After a start strays wait for the meta group, which may have no leader yet: only their own successors wait with them.
@@ -242,16 +242,18 @@ fn not_opened(node: &StorageHandle, record: &ShardRecord, replica: ReplicaId, er
     let (shard, halt) = (ShardId(record.shard), error.halt());
     let cause = match error.cause() {
         // The replay of the log reports a missing key only as text.
-        Cause::Failed if !record.workspace.is_empty() && !node.keys().seal.serves_workspace(&WorkspaceId::new(&record.workspace)) => {
-            Cause::MissingKey
+        Unavailability::Failed
+            if !record.workspace.is_empty() && !node.keys().seal.serves_workspace(&WorkspaceId::new(&record.workspace)) =>
+        {
+            Unavailability::MissingKey
         }
         cause => cause,
     };
     // An error that hits every replica, or a full disk, is not cured by abandoning intact data.
-    let overview = Overview::of(node.cluster(), &node.cluster().meta().get());
+    let overview = node.cluster().availability(&node.cluster().meta().get());
     let others_work = is_quorum(record, |other| other.replica != replica.0 && overview.cause(other).is_none());
     let is_replaceable = others_work && !node.cluster().disk_state().is_full();
-    let is_timed_out = node.cluster().availability().note_failure(replica, cause, is_replaceable, node.cluster().clock().monotonic());
+    let is_timed_out = cluster::monitor::note_open_failure(node.cluster(), replica, cause, is_replaceable);
     if is_timed_out || (halt == Some(Halt::Damage) && is_quorum(record, |other| other.replica != replica.0)) {
         let lost = node.cluster().groups().give_up(shard, replica);
         tracing::error!(%error, "{lost}");
@@ -272,8 +274,7 @@ fn not_opened(node: &StorageHandle, record: &ShardRecord, replica: ReplicaId, er
 #[must_use]
 pub fn is_quorum(record: &ShardRecord, counts: impl Fn(&ReplicaRecord) -> bool) -> bool {
     let voters = record.replicas.iter().filter(|r| r.role == ReplicaRole::Voter);
-    let (all, counted) = (voters.clone().count(), voters.filter(|r| !r.is_lost && counts(r)).count());
-    counted > all / 2
+    model::is_majority(voters.clone().filter(|r| !r.is_lost && counts(r)).count(), voters.count())
 }
 
 /// Destroys what `meta` does not put here; answers whether nothing of it is left. It waits for a state that is no older than one that was

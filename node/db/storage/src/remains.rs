@@ -7,7 +7,7 @@ use crate::reconcile::{self, ReconcileError};
 use crate::shard::machine::ShardMachine;
 use base::task;
 use bytes::Bytes;
-use cluster::availability::Cause;
+use cluster::health::Unavailability;
 use futures::future::BoxFuture;
 use meta::recovery::Restart;
 use model::seal::Seal;
@@ -38,7 +38,7 @@ pub struct Usable {
 }
 
 /// The result of inspecting a replica: what is usable of it, or why that is not known yet.
-pub type Inspected = Result<Option<Usable>, Cause>;
+pub type Inspected = Result<Option<Usable>, Unavailability>;
 
 /// The results for this node's broken replicas. Such a replica does not change, so it is read once.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ pub fn inspect(engine: &dyn LogEngine, db: &Db, seal: &Seal, store: StoreId, of:
     }
 }
 
-/// Returns the results for those of the `broken` replicas that this node stores. One that is still being read has [`Cause::Opening`].
+/// Returns the results for those of the `broken` replicas that this node stores. One that is still being read has [`Unavailability::Opening`].
 pub fn survey<'a>(node: &'a Arc<StorageHandle>, broken: &'a BTreeSet<u64>) -> BoxFuture<'a, BTreeMap<ReplicaId, Inspected>> {
     Box::pin(async move {
         let (inspections, mut stored) = (node.inspections(), node.db().shards());
@@ -109,7 +109,7 @@ pub fn survey<'a>(node: &'a Arc<StorageHandle>, broken: &'a BTreeSet<u64>) -> Bo
         }
         drop(tokio::time::timeout(INSPECTION_WAIT, inspections.running.acquire()).await);
         let results = inspections.results.lock();
-        stored.iter().map(|one| (one.replica, results.get(&one.replica).cloned().unwrap_or(Err(Cause::Opening)))).collect()
+        stored.iter().map(|one| (one.replica, results.get(&one.replica).cloned().unwrap_or(Err(Unavailability::Opening)))).collect()
     })
 }
 
@@ -122,7 +122,7 @@ async fn inspect_all(node: &Arc<StorageHandle>, replicas: Vec<ShardIdentity>) {
         let work = move || inspect(of.cluster().groups().stored_log(), of.db(), &of.keys().seal, of.cluster().store_id(), &identity);
         let result = task::blocking(work).await.unwrap_or_else(|aborted| Err(aborted.into())).map_err(|error| {
             tracing::warn!(%replica, %error, "cannot read a lost replica");
-            if has_key { error.cause() } else { Cause::MissingKey }
+            if has_key { error.cause() } else { Unavailability::MissingKey }
         });
         node.inspections().results.lock().insert(replica, result);
     }
@@ -148,7 +148,7 @@ pub fn revive(node: &Arc<StorageHandle>, restart: Restart, proposal: Option<Byte
         node.cluster().groups().revive(stopped, restart.term, proposal).await?;
         inspections.results.lock().remove(&replica);
         // Its last failure would make the next survey report it as lost again.
-        node.cluster().availability().note_failure(replica, Cause::Opening, false, node.cluster().clock().monotonic());
+        cluster::monitor::note_open_failure(node.cluster(), replica, Unavailability::Opening, false);
         inspections.revived.notify_one();
         if shard == ShardId::META {
             reconcile::open_meta(node, replica).await?;

@@ -29,7 +29,9 @@ const SILENCED_TARGET: &str = "kube_";
 pub const OWN_TARGETS: &str = "flotilla node api api_types cli file_tools rules scraper forward cost database backup placement query ingest \
     limits control_groups documents rule_definitions storage db_client cluster meta notify fetch egress objects base raft tsdb promql";
 /// The start of a module's path, and what log lines show in its place. Operators filter by the targets that releases have logged.
-const RELEASED_TARGETS: [(&str, &str); 5] = [
+const RELEASED_TARGETS: [(&str, &str); 7] = [
+    ("cluster::health::", "cluster::progress::"),
+    ("cluster::monitor", "cluster::progress"),
     ("scraper::", "collector::"),
     ("placement::", "control::"),
     ("file_tools::", "tool::"),

@@ -23,7 +23,7 @@ impl<K: Ord> Detours<K> {
     pub(crate) fn choose(&self, node: &RulesHandle, key: &K) -> StoreId {
         let detour = self.0.lock().get(key).copied();
         detour
-            .filter(|(store, since)| since.elapsed() < DETOUR_LIFETIME && is_usable(node, *store))
+            .filter(|(store, since)| since.elapsed() < DETOUR_LIFETIME && node.peers.health().may_relay(*store))
             .map_or(node.local.store_id(), |(store, _)| store)
     }
 
@@ -35,7 +35,7 @@ impl<K: Ord> Detours<K> {
             .keys()
             .copied()
             .map(StoreId)
-            .filter(|store| meta.level >= meta::LEVEL_RELAYED_NOTIFICATIONS && is_usable(node, *store));
+            .filter(|store| meta.level >= meta::LEVEL_RELAYED_NOTIFICATIONS && node.peers.health().may_relay(*store));
         if let Some(next) = usable.min_by_key(|store| (*store <= failed, *store)) {
             self.pass_to(key, next);
         }
@@ -47,8 +47,4 @@ impl<K: Ord> Detours<K> {
         detours.retain(|_, (_, since)| since.elapsed() < DETOUR_LIFETIME);
         detours.insert(key, (store, Instant::now()));
     }
-}
-
-fn is_usable(node: &RulesHandle, store: StoreId) -> bool {
-    !node.peers.is_silent(store) && !node.peers.should_avoid(store)
 }

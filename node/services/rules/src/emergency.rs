@@ -21,8 +21,6 @@ const ALERT_NAME: &str = "FlotillaNoLeader";
 const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(250);
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(10);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// A node is named as missing after this time without a reply to a ping.
-const MISSING_AFTER: Duration = Duration::from_secs(1);
 const REPEAT_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Watches the groups if a webhook is configured. Runs until dropped.
@@ -133,7 +131,7 @@ fn describe(node: &RulesHandle, group: ShardId) -> (KeyValues, KeyValues) {
     };
     let meta = node.metadata.view().get();
     let silent =
-        meta.record(group).into_iter().flat_map(ShardRecord::voting_stores).filter(|store| node.peers.is_silent_for(*store, MISSING_AFTER));
+        meta.record(group).into_iter().flat_map(ShardRecord::voting_stores).filter(|store| !node.peers.health().is_current(*store));
     let missing: BTreeSet<&str> = silent.filter_map(|store| Some(meta.stores.get(&store.0)?.report.name.as_str())).collect();
     let missing = Vec::from_iter(missing).join(", ");
     let mut annotations = pairs(&[("summary", summary)]);

@@ -7,11 +7,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::watch;
-
-/// A node that has not answered a ping for this long loses its targets. It is less than a quarter of 15 s, so their slots can be caught up.
-const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 
 /// What one node tells all others whenever it changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -168,14 +164,12 @@ impl Lists {
 
     /// The announcements of the other processes that answer pings.
     pub(crate) fn reachable(&self, node: &ScraperHandle) -> Vec<Arc<Announcement>> {
-        let (mut all, processes) = (self.announced(), node.peers.process_starts());
-        all.retain(|other| processes.get(&StoreId(other.store)) == Some(&other.process) && is_reachable(node, StoreId(other.store)));
+        let (mut all, processes) = (self.announced(), node.peers.health().process_starts());
+        all.retain(|other| {
+            processes.get(&StoreId(other.store)) == Some(&other.process) && node.peers.health().may_keep_targets(StoreId(other.store))
+        });
         all
     }
-}
-
-pub(crate) fn is_reachable(node: &ScraperHandle, store: StoreId) -> bool {
-    !node.peers.is_silent_for(store, UNREACHABLE_AFTER) && (store == node.local.store_id() || !node.peers.should_avoid(store))
 }
 
 /// Whether a list belongs to the workspace that has this ID now.

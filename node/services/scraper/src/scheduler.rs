@@ -87,8 +87,8 @@ impl Scheduler {
 
 /// The reachable other nodes that report that they are fit.
 pub(crate) fn fit_others(node: &ScraperHandle) -> Vec<Arc<Announcement>> {
-    let (mut others, unfit, meta) = (node.lists.reachable(node), node.peers.unfit_stores(), node.metadata.view().get());
-    others.retain(|other| !unfit.contains(&StoreId(other.store)) && !meta.is_draining(StoreId(other.store)));
+    let mut others = node.lists.reachable(node);
+    others.retain(|other| node.peers.health().may_take_work(StoreId(other.store)));
     others
 }
 

@@ -4,7 +4,7 @@
 
 use crate::ScraperHandle;
 use crate::list::transfer::{Outline, Piece, Pieces};
-use crate::lists::{Announcement, is_of_current, is_reachable};
+use crate::lists::{Announcement, is_of_current};
 use crate::rpc::{Message, ask};
 use db_client::CallError;
 use futures::StreamExt;
@@ -40,7 +40,7 @@ async fn announce(node: &ScraperHandle, store: StoreId) -> Result<(), CallError>
 
 /// Exchanges announcements with all reachable nodes. Returns whether all of them have answered.
 pub(crate) async fn announce_to_all(node: &ScraperHandle) -> bool {
-    let stores = node.peers.others().into_keys().filter(|store| is_reachable(node, *store));
+    let stores = node.peers.others().into_keys().filter(|store| node.peers.health().may_keep_targets(*store));
     join_all(stores.map(|store| announce(node, store))).await.iter().all(Result::is_ok)
 }
 
@@ -51,7 +51,7 @@ pub(crate) async fn run_announcer(node: Arc<ScraperHandle>) {
     let mut informed: BTreeMap<StoreId, (Option<u64>, u64, Instant)> = BTreeMap::new();
     let (mut sending, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
     loop {
-        let (own, processes, others) = (node.lists.announcement(node), node.peers.process_starts(), node.peers.others());
+        let (own, processes, others) = (node.lists.announcement(node), node.peers.health().process_starts(), node.peers.others());
         informed.retain(|store, _| others.contains_key(store));
         let mut is_idle = own.faulty_pools.is_empty() && own.spooled_since_ms.is_empty() && node.lists.with_pools().is_empty();
         for store in others.into_keys().filter(|_| own.number > 0) {
@@ -60,7 +60,7 @@ pub(crate) async fn run_announcer(node: Arc<ScraperHandle>) {
                 continue;
             }
             is_idle = false;
-            if is_reachable(node, store) && busy.insert(store) {
+            if node.peers.health().may_keep_targets(store) && busy.insert(store) {
                 sending.push(async move {
                     let is_done = announce(node, store).await.is_ok();
                     sleep(if is_done { ANNOUNCE_PAUSE } else { ROUND }).await;

@@ -48,14 +48,14 @@ impl Shard {
         let before_ms = Day::of(before_ms.min(state.time_ms.saturating_sub(state.limits.retention_ms))).map_or(0, Day::first_ms);
         let earlier_ms = state.cold.state.expired_before_ms();
         if before_ms < earlier_ms {
-            self.revealed_index.store(log_index, Ordering::SeqCst);
+            self.removals.revealed_index.store(log_index, Ordering::SeqCst);
         }
         state.cold.expire(before_ms, state.dropped_before_ms, state.time_ms);
         // Readers learn of it before the result cache does, so no result from before is kept under this index.
         self.told.all(state);
         let (first_ms, end_ms) = (before_ms.min(earlier_ms).max(state.dropped_before_ms).max(0), before_ms.max(earlier_ms));
         if first_ms < end_ms {
-            self.changes.lock().note(first_ms, end_ms - 1, log_index);
+            self.journal.changes.lock().note(first_ms, end_ms - 1, log_index);
         }
     }
 }

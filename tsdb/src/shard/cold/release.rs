@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 impl Shard {
-    /// Releases all days that wait for it, and returns the first error. The caller holds `checkpointing`.
+    /// Releases all days that wait for it, and returns the first error. The caller holds `checkpoints.writer`.
     pub(in crate::shard) fn release_cold_days(&self, stop: &AtomicBool) -> Result<(), StoreError> {
-        let (durable, store) = (self.durable_cold.lock().clone(), self.store());
+        let (durable, store) = (self.checkpoints.durable_cold.lock().clone(), self.store());
         let mut days: BTreeSet<Day> = store.view().parts().iter().filter(|part| is_needless(&durable, part)).map(|part| part.day).collect();
         days.extend(durable.to_index.keys());
         if days.is_empty() {
@@ -64,9 +64,9 @@ impl Shard {
         }
         if let Some(series) = series {
             let is_other = |of: &Day, other: &mut Arc<RoaringBitmap>| *of != day || !Arc::ptr_eq(other, series);
-            self.durable_cold.lock().to_index.retain(is_other);
+            self.checkpoints.durable_cold.lock().to_index.retain(is_other);
             self.replicated.lock().cold.to_index.retain(is_other);
-            self.cleanup.lock().note_removal();
+            self.removals.cleanup.lock().note_removal();
         }
         Ok(())
     }

@@ -28,7 +28,7 @@ pub(super) struct PinnedStore<'a> {
 
 impl<'a> PinnedStore<'a> {
     pub(super) fn open(shard: &'a Shard, day: Day) -> Self {
-        let flips = shard.views.lock().hold();
+        let flips = shard.readers.hold(|flips, _| flips);
         let view = shard.store().view();
         let indexed =
             view.segments(day.first_ms(), day.last_ms()).try_fold(RoaringBitmap::new(), |all, segment| Some(all | segment.ok()?.all()));
@@ -66,7 +66,7 @@ impl<'a> PinnedStore<'a> {
 
 impl Drop for PinnedStore<'_> {
     fn drop(&mut self) {
-        self.shard.views.lock().release(self.flips);
+        self.shard.readers.release(self.flips);
     }
 }
 

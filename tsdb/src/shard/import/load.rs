@@ -126,7 +126,7 @@ impl Shard {
     /// Estimates the memory that imports hold in the head.
     #[must_use]
     pub fn import_memory(&self) -> ImportMemory {
-        let imports = self.imports.lock();
+        let imports = self.journal.imports.lock();
         ImportMemory { unflushed: imports.pending.page_bytes + imports.pending.series_bytes, evictable: imports.evictable_bytes }
     }
 }

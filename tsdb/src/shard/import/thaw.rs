@@ -50,8 +50,8 @@ impl Shard {
             replay += REPLAY_PER_SERIES + REPLAY_PER_PAGE * series.pages.len() as u32;
         }
         absent.iter().for_each(|_| pending.add_series(&[]));
-        self.imports.lock().add(pending);
-        self.since_checkpoint.lock().import_replay += replay;
+        self.journal.imports.lock().add(pending);
+        self.checkpoints.since.lock().import_replay += replay;
         Ok(true)
     }
 }

@@ -53,7 +53,8 @@ fn write_continuing(replica: &mut Replica, continuing: u32, moving_series: u64, 
 fn assert_replicas_agree(replica: Replica) -> Replica {
     replica.shard.checkpoint().unwrap();
     let (full, restarted) = (replica.full_replay(), replica.restart());
-    assert_eq!(restarted.shard.replicated.lock().meter, full.shard.replicated.lock().meter);
+    let meter = restarted.shard.replicated.lock().meter.clone();
+    assert_eq!(meter, full.shard.replicated.lock().meter);
     assert_eq!(restarted.contents(&[]), full.contents(&[]));
     restarted
 }

@@ -273,7 +273,8 @@ fn compare(mut crashed: Replica, now_ms: i64, responses: &[Bytes]) {
     }
     let counted = |replica: &Replica| replica.shard.replicated.lock().meter.clone();
     assert_eq!(counted(&crashed), counted(&full), "whatever left a head, active series are the same");
-    assert_eq!(crashed.shard.replicated.lock().elections, full.shard.replicated.lock().elections);
+    let elections = crashed.shard.replicated.lock().elections.clone();
+    assert_eq!(elections, full.shard.replicated.lock().elections);
     assert_eq!(crashed.shard.live_load().0, full.shard.live_load().0);
     assert_eq!(crashed.contents(&[]), full.contents(&[]));
     assert_eq!(others_of(&crashed.shard), others_of(&full.shard));

@@ -191,7 +191,8 @@ proptest! {
         }
         let mut replica = replica.restart();
         let other = replica.full_replay();
-        prop_assert_eq!(&replica.shard.replicated.lock().forwarding, &other.shard.replicated.lock().forwarding);
+        let forwarding = replica.shard.replicated.lock().forwarding.clone();
+        prop_assert_eq!(&forwarding, &other.shard.replicated.lock().forwarding);
         sent.extend(replica.finish_round());
         replica.begin_round(now_ms + HOUR);
         sent.extend(replica.finish_round());

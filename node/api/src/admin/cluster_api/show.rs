@@ -5,7 +5,7 @@ use crate::admin::health::{Observations, SeriesAccess, assess, current_leader, s
 use api_types::Open;
 use api_types::cluster::{Change, Generation, Node, NodeState, Operator, Replica, Scale, Shard, Workspace, WorkspaceDetails};
 use api_types::status::{Readiness, Status, UnavailableReplica};
-use cluster::availability::{Cause, Overview};
+use cluster::health::Unavailability;
 use meta::MetaState;
 use meta::placement::{held, led, redundancy_target};
 use meta::state::{GenerationRecord, ReplicaChange, ReplicaRecord, ShardRecord, StoreRecord, WorkspaceRecord};
@@ -46,7 +46,7 @@ impl Heard {
             }
         }
         let meta = node.cluster().meta().get();
-        let overview = Overview::of(node.cluster(), &meta);
+        let overview = node.cluster().availability(&meta);
         heard.leaders.retain(|shard, (_, store)| current_leader(&meta, &overview, ShardId(*shard), Some(*store)).is_some());
         heard
     }
@@ -59,12 +59,15 @@ impl Heard {
 
 pub(in crate::admin) fn status(node: &ApiHandle, meta: &MetaState, may_see_series: SeriesAccess<'_>) -> Status {
     // Read first, so that a node that becomes silent meanwhile counts either here or in the overview.
-    let longest_silence_ms = u64::try_from(node.cluster().longest_silence().as_millis()).ok();
-    let overview = Overview::of(node.cluster(), meta);
-    let at_fault = node.cluster().nodes_at_fault();
+    let health = node.cluster().health();
+    let reachable = node.cluster().others().into_keys().filter(|store| health.is_reachable(*store));
+    let longest_silence = reachable.filter_map(|store| health.silence(store)).max().unwrap_or_default();
+    let longest_silence_ms = u64::try_from(longest_silence.as_millis()).ok();
+    let overview = node.cluster().availability(meta);
+    let at_fault = node.cluster().health().nodes_at_fault();
     let unavailable = overview
         .unavailable(meta)
-        .filter(|(_, replica, cause)| *cause != Cause::Impaired || at_fault.contains_key(&StoreId(replica.store)));
+        .filter(|(_, replica, cause)| *cause != Unavailability::Impaired || at_fault.contains_key(&StoreId(replica.store)));
     let unavailable = unavailable.map(|(record, replica, cause)| UnavailableReplica {
         shard: record.shard,
         replica: replica.replica,
@@ -113,12 +116,12 @@ pub(in crate::admin) fn status(node: &ApiHandle, meta: &MetaState, may_see_serie
 
 /// Describes why a store is impaired, if it is.
 pub(super) fn impairment(node: &ApiHandle, store: u64) -> Option<String> {
-    node.cluster().nodes_at_fault().get(&StoreId(store)).map(|impairment| node.cluster().describe(*impairment))
+    node.cluster().health().nodes_at_fault().get(&StoreId(store)).map(|impairment| node.cluster().health().describe(*impairment))
 }
 
 pub(super) fn store(node: &ApiHandle, meta: &MetaState, store: &StoreRecord) -> Node {
     let id = store.store_id;
-    let state = match (store.is_draining, node.cluster().is_silent(id), held(meta, id)) {
+    let state = match (store.is_draining, !node.cluster().health().is_reachable(StoreId(id)), held(meta, id)) {
         (true, _, 0) => NodeState::Drained,
         (true, _, _) => NodeState::Draining,
         (false, true, _) => NodeState::Silent,

@@ -14,10 +14,6 @@ const ROUND: Duration = Duration::from_secs(1);
 /// Values that a sentence lists the nodes of.
 const GROUPS_MAX: usize = 3;
 
-/// Why a member with another key file, or with none, is not ready.
-pub(crate) const WRONG_KEY: &str = "--storage.encryption-key-file does not match the cluster; if it lacks the key that a rotation has added, \
-    add that and restart; otherwise stop this node, empty its data directory, and start it with the setting of the other nodes";
-
 /// Compares once before it returns, and then in the returned future until that is dropped.
 pub fn compare_with_cluster(node: Arc<ApiHandle>) -> BoxFuture<'static, ()> {
     let mut changes = node.cluster().meta().watch();
@@ -36,8 +32,8 @@ pub fn compare_with_cluster(node: Arc<ApiHandle>) -> BoxFuture<'static, ()> {
 fn check_own(node: &ApiHandle, meta: &MetaState) {
     let keys = node.storage().keys();
     let is_wrong = keys.differs_from_cluster(meta);
-    if node.cluster().conditions().set_wrong_key(is_wrong) && is_wrong {
-        tracing::error!(data = %node.cluster().config().node.data.display(), "{WRONG_KEY}");
+    if cluster::monitor::set_wrong_key(node.cluster(), is_wrong) && is_wrong {
+        tracing::error!(data = %node.cluster().config().node.data.display(), "{}", cluster::health::NotReady::WrongKey);
     }
     let scrape_files = scraper::file::digest(node.scraper()).map(|digest| digest.to_string()).unwrap_or_default();
     let contents = FileContents::from([(STORAGE_ENCRYPTION_KEY_FILE.key, keys.id()), (SCRAPE_CONFIG_FILE.key, scrape_files)]);

@@ -6,12 +6,13 @@ use super::{agreement, refusals};
 use Activity::{ChangeSettings, EvaluateRules, Notify, Query, Write};
 use api_types::status;
 use base::config::Agreement;
-use cluster::availability::Cause;
+use cluster::health::Unavailability;
 use meta::MetaState;
 use meta::backup::{Job, JobState, Task};
 use meta::gap::Gap;
 use meta::placement::{held, is_replaced, kept_stores, target_of};
 use meta::state::{ShardRecord, StoreRecord, WorkspaceRecord};
+use model::is_majority;
 use model::time::format_time;
 use model::{ShardId, WorkspaceId};
 use proto::node::Health;
@@ -134,13 +135,13 @@ fn reporting(seen: &Observations, record: &ShardRecord, has: impl Fn(&Health) ->
 fn outage(seen: &Observations, record: &ShardRecord, purpose: Purpose) -> Option<Kind> {
     let (voters, available) = (record.voting_stores().count(), seen.available_voters(record).count());
     // A follower takes entries until half of its reserve is spent. The leader of a shard stops as soon as its disk is full.
-    let lacks_followers = voters > 1 && (available - reporting(seen, record, |health| health.is_reserve_spent)) * 2 <= voters;
+    let lacks_followers = voters > 1 && !is_majority(available - reporting(seen, record, |health| health.is_reserve_spent), voters);
     let lacks_space = match purpose {
         Purpose::CurrentShard => lacks_followers || reporting(seen, record, |health| health.is_disk_full) == available,
         Purpose::Control => lacks_followers,
         Purpose::OtherShard | Purpose::Meta => false,
     };
-    if available * 2 <= voters {
+    if !is_majority(available, voters) {
         Some(Kind::NoQuorum)
     } else if reporting(seen, record, |health| health.leaderless_groups.contains(&record.shard)) == available {
         Some(Kind::NoLeader)
@@ -266,7 +267,7 @@ fn redundancy(meta: &MetaState, seen: &Observations) -> &'static str {
 
 fn replication_problems(meta: &MetaState, seen: &Observations) -> Vec<Problem> {
     let mut causes: BTreeMap<&str, usize> = BTreeMap::new();
-    for cause in seen.unavailable.values().filter(|cause| !matches!(cause, Cause::Unreachable | Cause::Impaired)) {
+    for cause in seen.unavailable.values().filter(|cause| !matches!(cause, Unavailability::Unreachable | Unavailability::Impaired)) {
         *causes.entry(cause.name()).or_default() += 1;
     }
     let unavailable = |(cause, count)| format!("The cause {cause} makes {} unavailable.", counted(count, "replica"));
@@ -277,7 +278,7 @@ fn replication_problems(meta: &MetaState, seen: &Observations) -> Vec<Problem> {
         // Without a third node, waiting does not bring a third replica.
         if voters == 2 && available == 2 && kept_stores(meta) <= 2 {
             pairs += 1;
-        } else if available * 2 > voters && available < target_of(meta, record) {
+        } else if is_majority(available, voters) && available < target_of(meta, record) {
             below_target += 1;
         }
     }

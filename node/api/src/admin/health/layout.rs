@@ -10,7 +10,8 @@ pub(super) fn notes(meta: &MetaState) -> Vec<String> {
     let mut exposed: BTreeMap<&str, usize> = BTreeMap::new();
     for record in meta.records() {
         let voters: Vec<&str> = record.voting_stores().map(|store| zones.get(&store.0).map_or("", String::as_str)).collect();
-        let is_needed = |zone: &&str| !zone.is_empty() && voters.iter().filter(|other| *other != zone).count() * 2 <= voters.len();
+        let is_needed =
+            |zone: &&str| !zone.is_empty() && !model::is_majority(voters.iter().filter(|other| *other != zone).count(), voters.len());
         // With fewer voters, the status reports the lack of redundancy.
         if let Some(zone) = voters.iter().copied().find(is_needed).filter(|_| voters.len() >= 3) {
             *exposed.entry(zone).or_default() += 1;

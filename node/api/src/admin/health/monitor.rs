@@ -5,7 +5,6 @@ use super::observe::Observations;
 use super::problem::Verdict;
 use crate::{ApiHandle, metrics};
 use base::tls::Tls;
-use cluster::availability::Overview;
 use futures::future::BoxFuture;
 use meta::MetaState;
 use meta::placement::held;
@@ -57,7 +56,7 @@ impl Monitor {
 /// Includes the state of the certificates of `tls` in this node's report, starting now.
 pub fn report_certificates(node: &ApiHandle, tls: Tls) {
     node.monitor().tls.get_or_init(|| tls);
-    node.cluster().conditions().set_findings(certificate_findings(node));
+    cluster::monitor::set_findings(node.cluster(), certificate_findings(node));
 }
 
 fn certificate_findings(node: &ApiHandle) -> Health {
@@ -76,7 +75,7 @@ pub fn run(node: Arc<ApiHandle>) -> BoxFuture<'static, ()> {
             let (meta, leaderless) = (node.cluster().meta().get(), BTreeSet::from_iter(node.cluster().leaderless_groups()));
             // A report outlasts an election, so it names only the groups that had no leader in two rounds.
             let leaderless_groups = leaderless.intersection(&was_leaderless).copied().take(REPORTED_MAX).collect();
-            node.cluster().conditions().set_findings(Health { leaderless_groups, ..findings(&node, &meta) });
+            cluster::monitor::set_findings(node.cluster(), Health { leaderless_groups, ..findings(&node, &meta) });
             was_leaderless = leaderless;
             node.monitor().note_drains(&meta, node.cluster().clock().monotonic());
             let verdict = recent_assessment(&node).verdict;
@@ -94,7 +93,7 @@ pub(super) fn recent_assessment(node: &ApiHandle) -> Arc<Assessment> {
         return Arc::clone(assessment);
     }
     let meta = node.cluster().meta().get();
-    let assessment = Arc::new(assess(&meta, &Observations::of(node, &meta, &Overview::of(node.cluster(), &meta))));
+    let assessment = Arc::new(assess(&meta, &Observations::of(node, &meta, &node.cluster().availability(&meta))));
     *cached = Some((now, Arc::clone(&assessment)));
     assessment
 }

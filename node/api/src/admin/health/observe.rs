@@ -5,7 +5,7 @@ use crate::ApiHandle;
 use crate::admin::cluster_api::is_lost_disk;
 use base::config::Agreement;
 use cluster::agreement::SettingDifference;
-use cluster::availability::{Cause, Overview};
+use cluster::health::{ReplicaAvailability, Unavailability};
 use meta::MetaState;
 use meta::state::{ReplicaRecord, ReplicaRole, ShardRecord};
 use model::{ShardId, Timestamp};
@@ -22,7 +22,7 @@ pub(crate) struct Observations {
     /// Stores that answer but make little or no progress, with the reason.
     pub(crate) impaired: BTreeMap<u64, String>,
     /// The unavailable replicas, by ID.
-    pub(crate) unavailable: BTreeMap<u64, Cause>,
+    pub(crate) unavailable: BTreeMap<u64, Unavailability>,
     /// The reports of the reachable stores, including this one. A store without findings may be absent.
     pub(crate) reports: BTreeMap<u64, Health>,
     /// The settings in which the reachable nodes differ.
@@ -69,24 +69,20 @@ pub(crate) fn notes(node: &ApiHandle, meta: &MetaState, seen: &Observations) -> 
 
 impl Observations {
     /// Collects the current observations of this node. O(replicas).
-    pub(crate) fn of(node: &ApiHandle, meta: &MetaState, overview: &Overview) -> Self {
-        let unreachable: BTreeSet<u64> = meta.stores.keys().copied().filter(|store| node.cluster().is_silent(*store)).collect();
-        let mut reports: BTreeMap<u64, Health> =
-            node.cluster().conditions().all().into_iter().filter_map(|(store, conditions)| Some((store.0, conditions.health?))).collect();
-        reports.retain(|store, _| meta.stores.contains_key(store) && !unreachable.contains(store));
-        reports.insert(
-            node.cluster().store_id().0,
-            Health { leaderless_groups: node.cluster().leaderless_groups(), ..node.cluster().health() },
-        );
+    pub(crate) fn of(node: &ApiHandle, meta: &MetaState, overview: &ReplicaAvailability) -> Self {
+        let health = node.cluster().health();
+        let unreachable: BTreeSet<u64> = meta.stores.keys().copied().filter(|store| !health.is_reachable(model::StoreId(*store))).collect();
+        let mut reports: BTreeMap<u64, Health> = node.cluster().all_findings().into_iter().map(|(store, found)| (store.0, found)).collect();
+        reports
+            .retain(|store, _| *store == node.cluster().store_id().0 || (meta.stores.contains_key(store) && !unreachable.contains(store)));
         let backup = &node.cluster().config().backup;
         Self {
             now_ms: node.cluster().time().latest(),
             unreachable,
-            impaired: node
-                .cluster()
+            impaired: health
                 .nodes_at_fault()
                 .into_iter()
-                .map(|(store, impairment)| (store.0, node.cluster().describe(impairment)))
+                .map(|(store, impairment)| (store.0, health.describe(impairment)))
                 .chain(node.cluster().egress_faults().into_iter().map(|(store, fault)| (store.0, fault.description().to_owned())))
                 .collect(),
             unavailable: overview.unavailable(meta).map(|(_, replica, cause)| (replica.replica, cause)).collect(),
@@ -106,11 +102,13 @@ impl Observations {
 }
 
 /// Returns `leader` unless it cannot be leading `shard`. A replica remembers its leader until the next election, which may never come.
-pub(crate) fn current_leader(meta: &MetaState, overview: &Overview, shard: ShardId, leader: Option<u64>) -> Option<u64> {
+pub(crate) fn current_leader(meta: &MetaState, overview: &ReplicaAvailability, shard: ShardId, leader: Option<u64>) -> Option<u64> {
     let Some(record) = meta.record(shard) else { return leader };
     // The report that a replica is opening can be older than the election.
-    let is_running = |replica: &&ReplicaRecord| matches!(overview.cause(replica), None | Some(Cause::Opening | Cause::Impaired));
+    let is_running =
+        |replica: &&ReplicaRecord| matches!(overview.cause(replica), None | Some(Unavailability::Opening | Unavailability::Impaired));
     let running = || record.replicas.iter().filter(is_running);
-    let has_quorum = running().filter(|replica| replica.role == ReplicaRole::Voter).count() * 2 > record.voting_stores().count();
+    let running_voters = running().filter(|replica| replica.role == ReplicaRole::Voter).count();
+    let has_quorum = model::is_majority(running_voters, record.voting_stores().count());
     leader.filter(|store| has_quorum && running().any(|replica| replica.store == *store))
 }

@@ -4,7 +4,7 @@ use super::observe::Observations;
 use super::problem::{Kind, Verdict, WORKSPACES_LISTED_MAX};
 use base::config::settings;
 use cluster::agreement::SettingDifference;
-use cluster::availability::Cause;
+use cluster::health::Unavailability;
 use meta::backup::{Job, JobState, Progress, Task};
 use meta::gap::{Gap, GapCause};
 use meta::state::{ChangeReason, ReplicaChange, ShardRecord};
@@ -31,7 +31,7 @@ fn cluster(nodes: usize) -> MetaState {
 
 fn without(meta: &MetaState, stores: &[u64]) -> Observations {
     let replicas = meta.records().flat_map(|record| &record.replicas).filter(|replica| stores.contains(&replica.store));
-    let unavailable = replicas.map(|replica| (replica.replica, Cause::Unreachable)).collect();
+    let unavailable = replicas.map(|replica| (replica.replica, Unavailability::Unreachable)).collect();
     Observations { unreachable: stores.iter().copied().collect(), unavailable, ..Observations::default() }
 }
 
@@ -155,8 +155,10 @@ fn workspaces_without_their_key_are_down_and_listed_up_to_a_bound() {
     let mut meta = cluster(3);
     (0..30).for_each(|number| testing::workspace(&mut meta, &format!("w{number:02}"), 1));
     let locked = meta.shards.values().filter(|record| record.workspace.starts_with('w')).flat_map(|record| &record.replicas);
-    let seen =
-        Observations { unavailable: locked.map(|replica| (replica.replica, Cause::MissingKey)).collect(), ..Observations::default() };
+    let seen = Observations {
+        unavailable: locked.map(|replica| (replica.replica, Unavailability::MissingKey)).collect(),
+        ..Observations::default()
+    };
     let assessment = assess(&meta, &seen);
     assert_eq!(assessment.verdict, Verdict::Degraded);
     let first = &json!(assessment.shown_problems(&|_| true))[0];
@@ -173,7 +175,7 @@ fn a_shard_of_an_earlier_generation_stops_only_queries_of_the_past() {
     let mut meta = cluster(3);
     let generations = &mut meta.workspaces.get_mut("default").unwrap().generations;
     generations.push(meta::state::GenerationRecord { generation: 2, rev: 2, from_ms: 5, shards: vec![77] });
-    let unavailable = meta.shards[&1].replicas.iter().map(|replica| (replica.replica, Cause::Damaged)).collect();
+    let unavailable = meta.shards[&1].replicas.iter().map(|replica| (replica.replica, Unavailability::Damaged)).collect();
     let assessment = assess(&meta, &Observations { unavailable, ..Observations::default() });
     assert_eq!((assessment.verdict, &assessment.workspace_json("default", &|_| true)["verdict"]), (Verdict::Degraded, &json!("degraded")));
     assert!(texts(&assessment)[0].ends_with("Users cannot query some past samples in workspace default."));

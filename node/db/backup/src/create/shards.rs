@@ -3,7 +3,7 @@
 use super::{pending_shards, unavailable_timeout};
 use crate::error::{BackupError, Result};
 use crate::jobs::{Attempt, ROUND};
-use cluster::availability::{Cause, Overview};
+use cluster::health::{ReplicaAvailability, Unavailability};
 use meta::MetaState;
 use meta::backup::Job;
 use meta::state::ReplicaRole;
@@ -30,7 +30,7 @@ pub(super) async fn wait(attempt: &Attempt) -> Result<(Arc<MetaState>, Job)> {
             updated = (job.updated_ms, Instant::now());
         }
         // Shards without a majority get the time that the others take, and then some more.
-        let overview = Overview::of(attempt.node.cluster(), &meta);
+        let overview = attempt.node.cluster().availability(&meta);
         let blocked: Option<Vec<String>> = pending.iter().map(|(shard, _)| without_majority(&meta, &overview, *shard)).collect();
         blocked_since = blocked.as_ref().and(blocked_since.or_else(|| Some(Instant::now())));
         let reasons = match blocked {
@@ -49,11 +49,13 @@ pub(super) async fn wait(attempt: &Attempt) -> Result<(Arc<MetaState>, Job)> {
 }
 
 /// Describes the unavailable voters of a shard, if the others are not a majority. A replica that is opening counts as available.
-fn without_majority(meta: &MetaState, overview: &Overview, shard: u64) -> Option<String> {
+fn without_majority(meta: &MetaState, overview: &ReplicaAvailability, shard: u64) -> Option<String> {
     let voters = || meta.shards.get(&shard).into_iter().flat_map(|record| &record.replicas).filter(|one| one.role == ReplicaRole::Voter);
-    let causes = voters().filter_map(|replica| Some((replica.store, overview.cause(replica).filter(|cause| *cause != Cause::Opening)?)));
+    let causes =
+        voters().filter_map(|replica| Some((replica.store, overview.cause(replica).filter(|cause| *cause != Unavailability::Opening)?)));
     let causes: Vec<String> = causes.map(|(store, cause)| format!("node {store}: {}", cause.name())).collect();
-    (causes.len() * 2 >= voters().count()).then(|| format!("shard {shard} has no majority ({})", causes.join(", ")))
+    (!model::is_majority(voters().count() - causes.len(), voters().count()))
+        .then(|| format!("shard {shard} has no majority ({})", causes.join(", ")))
 }
 
 fn stalled(job: &Job, shard: u64) -> String {

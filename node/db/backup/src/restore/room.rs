@@ -24,7 +24,7 @@ impl Restoration<'_> {
         let (config, mut noted) = (&node.cluster().config().cold, String::new());
         while config.store.location.is_some() {
             let meta = node.cluster().meta().get();
-            let Some(short) = short_node(&meta, bytes, |store| node.cluster().is_silent(store)) else { break };
+            let Some(short) = short_node(&meta, bytes, |store| !node.cluster().health().is_reachable(model::StoreId(store))) else { break };
             let restored = meta.backup.running().map(|job| job.workspaces.clone()).unwrap_or_default();
             let Some(reason) = pending(&admin::status(node.storage()).await, &restored) else { break };
             let problem = format!("node {} has no room for the next day; {reason}", short.report.name);

@@ -30,7 +30,7 @@ pub(super) async fn write(
     parts: Vec<Open>,
     left: Duration,
 ) -> Vec<(Open, Outcome)> {
-    let call = Call { node, meta, workspace, store, deadline: Instant::now() + left, may_relay: node.cluster().is_impaired() };
+    let call = Call { node, meta, workspace, store, deadline: Instant::now() + left, may_relay: node.cluster().health().is_impaired() };
     let may_pack = meta.level >= LEVEL_PACKED_ROWS;
     let pack = |part: &Open| {
         let packed = if may_pack && !part.kind.is_import() { node.series_ids().pack(part.shard, &part.rows) } else { None };

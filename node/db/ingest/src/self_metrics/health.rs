@@ -3,7 +3,6 @@
 //! They use only ping replies and the last known meta state, so they need no quorum and do not depend on whether a group hibernates.
 
 use cluster::ClusterHandle;
-use cluster::availability::Overview;
 use cluster::egress::EgressFault;
 use cluster::time::NoTime;
 use meta::MetaState;
@@ -58,17 +57,17 @@ pub(crate) fn describe() {
 /// Appends the gauges in the text format. O(replicas of the cluster).
 pub(super) fn append(text: &mut String, node: &ClusterHandle) {
     let (meta, config) = (node.meta().get(), node.config());
-    let overview = Overview::of(node, &meta);
+    let overview = node.availability(&meta);
     let states: Vec<&str> = meta.records().map(|record| state_of(&meta, record, |replica| overview.cause(replica).is_none())).collect();
     let count = |state| (labels(&[("state", state)]), states.iter().filter(|found| **found == state).count() as f64);
     family(text, GROUPS, [HEALTHY, UNDER_REPLICATED, WITHOUT_QUORUM].map(count));
 
     let reachable = meta.stores.values().filter(|store| !is_replaced(&meta, store)).map(|store| {
         let pairs = labels(&[("node_id", &store.store_id.to_string()), ("node_name", &store.report.name)]);
-        (pairs, f64::from(u8::from(!node.is_silent(store.store_id))))
+        (pairs, f64::from(u8::from(node.health().is_reachable(model::StoreId(store.store_id)))))
     });
     family(text, REACHABLE, reachable);
-    let impaired = node.nodes_at_fault().into_iter().filter_map(|(store, impairment)| {
+    let impaired = node.health().nodes_at_fault().into_iter().filter_map(|(store, impairment)| {
         let name = &meta.stores.get(&store.0)?.report.name;
         Some((labels(&[("cause", impairment.cause.name()), ("node_id", &store.to_string()), ("node_name", name)]), 1.0))
     });
@@ -97,7 +96,7 @@ pub(super) fn append(text: &mut String, node: &ClusterHandle) {
 fn state_of(meta: &MetaState, record: &ShardRecord, is_available: impl Fn(&ReplicaRecord) -> bool) -> &'static str {
     let voters = || record.replicas.iter().filter(|replica| replica.role == ReplicaRole::Voter);
     match voters().filter(|replica| is_available(replica)).count() {
-        available if available * 2 <= voters().count() => WITHOUT_QUORUM,
+        available if !model::is_majority(available, voters().count()) => WITHOUT_QUORUM,
         available if available < target_of(meta, record) => UNDER_REPLICATED,
         _ => HEALTHY,
     }

@@ -137,7 +137,7 @@ fn is_voter(log: &ReplicaLog) -> bool {
 }
 
 fn is_majority(voters: &BTreeSet<u64>, votes: &BTreeSet<u64>) -> bool {
-    voters.intersection(votes).count() * 2 > voters.len()
+    model::is_majority(voters.intersection(votes).count(), voters.len())
 }
 
 #[cfg(test)]

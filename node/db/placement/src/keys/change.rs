@@ -93,11 +93,9 @@ pub fn rotate_or_repair<'a>(node: &'a PlacementHandle, id: &'a str) -> BoxFuture
 
 /// Whether a store is known to have the cluster's key. A node sends the digest of its settings only after it has checked that.
 fn has_cluster_key(node: &PlacementHandle, store: StoreId) -> bool {
-    let reported = node
-        .cluster()
-        .conditions()
-        .read(store, |conditions| conditions.settings_digest != 0 && conditions.health.as_ref().is_none_or(|health| !health.has_wrong_key));
-    store == node.cluster().store_id() || (reported == Some(true) && !node.cluster().is_silent(store.0))
+    let health = node.cluster().health();
+    let reported = health.conditions(store).filter(|conditions| conditions.settings_digest != 0 && health.is_reachable(store));
+    store == node.cluster().store_id() || reported.is_some_and(|reported| reported.health.as_ref().is_none_or(|found| !found.has_wrong_key))
 }
 
 /// Has a workspace's newest data key wrapped anew, by the key that `arn` names or by that of the key file. Under the same ARN as before its keeper

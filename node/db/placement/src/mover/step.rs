@@ -82,7 +82,9 @@ pub(super) fn next_step(record: &ShardRecord, change: Option<&ReplicaChange>, st
     let is_ready = |replica: &ReplicaId| *replica == status.replica || peers.live.contains(replica) && has_log(replica);
     let behind: BTreeSet<ReplicaId> = goal.iter().filter(|replica| !is_ready(replica)).copied().collect();
     // A joint entry cannot be withdrawn, and it stops the group until a majority of the new voters has it.
-    if behind.len() * 2 >= goal.len() || behind.iter().any(|replica| status.learners.contains_key(replica)) {
+    if !model::is_majority(goal.len().saturating_sub(behind.len()), goal.len())
+        || behind.iter().any(|replica| status.learners.contains_key(replica))
+    {
         return Some(Step::CatchUp(behind));
     }
     let heirs = peers.heirs.iter().filter(|heir| goal.contains(&heir.replica) && is_ready(&heir.replica));

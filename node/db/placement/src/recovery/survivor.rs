@@ -3,8 +3,8 @@
 use super::RecoveryError;
 use crate::PlacementHandle;
 use bytes::Bytes;
-use cluster::availability::{Cause, Overview};
 use cluster::fence;
+use cluster::health::Unavailability;
 use cluster::peers::{header, request};
 use futures::future::BoxFuture;
 use meta::MetaCommand;
@@ -103,13 +103,20 @@ async fn survey(node: &PlacementHandle) -> Survey {
         seen_revision: meta.revision,
         applied_revision: machine.map_or(0, |machine| machine.revision()),
         fenced: node.cluster().raft_identity().fenced().into_iter().map(|store| store.0).collect(),
-        reachable: node.cluster().others().into_keys().map(|store| store.0).filter(|store| !node.cluster().is_silent(*store)).collect(),
+        reachable: node
+            .cluster()
+            .others()
+            .into_keys()
+            .map(|store| store.0)
+            .filter(|store| node.cluster().health().is_reachable(StoreId(*store)))
+            .collect(),
         broken: node.cluster().groups().lost().iter().map(|lost| lost.replica.0).collect(),
         level: meta::LEVEL,
         ..Survey::default()
     };
     // Listed before the running replicas, so that one which opens meanwhile is not taken for empty.
-    survey.stopped = node.storage().db().shards().iter().map(|stored| (stored.replica.0, Cause::Opening.name().to_owned())).collect();
+    survey.stopped =
+        node.storage().db().shards().iter().map(|stored| (stored.replica.0, Unavailability::Opening.name().to_owned())).collect();
     for group in node.cluster().groups().list().into_iter().filter(|group| group.halted().is_none()) {
         let Ok(raft::LogState { term, last, voters }) = group.log_state().await else { continue };
         let (shard, replica, last) = (group.shard().0, group.replica().0, last.map(|last| (last.term, last.index)));
@@ -117,8 +124,8 @@ async fn survey(node: &PlacementHandle) -> Survey {
         survey.times_ms.extend(node.storage().shards().get(group.shard()).map(|local| (replica, local.shard.time_ms())));
         survey.logs.push(ReplicaLog { shard, replica, term, last, voters, is_leader: group.is_leader() });
     }
-    for (_, replica, cause) in Overview::of(node.cluster(), &meta).unavailable(&meta).filter(|(_, replica, _)| replica.store == store) {
-        if matches!(cause, Cause::Lost | Cause::Damaged) {
+    for (_, replica, cause) in node.cluster().availability(&meta).unavailable(&meta).filter(|(_, replica, _)| replica.store == store) {
+        if matches!(cause, Unavailability::Lost | Unavailability::Damaged) {
             survey.broken.insert(replica.replica);
         } else if let Some(reported) = survey.stopped.get_mut(&replica.replica) {
             cause.name().clone_into(reported);

@@ -55,7 +55,7 @@ pub(super) fn readers(node: &StorageHandle, local: &LocalShard) -> Result<Vec<St
     if others.iter().all(|store| *store == node.cluster().store_id()) {
         return Ok(vec![node.cluster().store_id()]);
     }
-    others.retain(|store| *store != node.cluster().store_id() && !node.cluster().is_silent(store.0));
+    others.retain(|store| *store != node.cluster().store_id() && node.cluster().health().is_reachable(*store));
     let reports = health::reports(node);
     if let Some(store) = others.iter().find(|store| reports.get(store).is_none_or(|report| !report.is_usable)) {
         return Err(ColdError::unavailable(format_args!("node {} cannot use the cold store", health::name_of(node, *store))));

@@ -44,10 +44,10 @@ pub(super) fn millis(duration: Duration) -> i64 {
 /// The reports of all reachable nodes, including this one.
 pub(super) fn reports(node: &StorageHandle) -> BTreeMap<StoreId, ColdConditions> {
     let mut known: BTreeMap<StoreId, Option<ColdConditions>> =
-        node.cluster().conditions().all().into_iter().map(|(store, all)| (store, all.cold)).collect();
+        node.cluster().health().all_conditions().into_iter().map(|(store, all)| (store, all.cold)).collect();
     known.insert(node.cluster().store_id(), own(node));
     let meta = node.cluster().meta().get();
-    let reachable = meta.stores.keys().filter(|store| !node.cluster().is_silent(**store)).map(|store| StoreId(*store));
+    let reachable = meta.stores.keys().filter(|store| node.cluster().health().is_reachable(StoreId(**store))).map(|store| StoreId(*store));
     reachable.map(|store| (store, known.remove(&store).flatten().unwrap_or_default())).collect()
 }
 
@@ -58,7 +58,7 @@ pub(super) fn name_of(node: &StorageHandle, store: StoreId) -> String {
 /// The report of the reachable nodes if they are a majority, all have a store, and all have the same flags.
 pub(super) fn agreed_flags(node: &StorageHandle) -> Option<ColdConditions> {
     let (mut reports, voting) = (reports(node), node.cluster().meta().get().voting_stores());
-    let is_majority = voting.iter().filter(|store| reports.contains_key(store)).count() * 2 > voting.len();
+    let is_majority = model::is_majority(voting.iter().filter(|store| reports.contains_key(store)).count(), voting.len());
     let is_agreed = is_majority && !differ(&reports);
     reports.pop_first().map(|(_, report)| report).filter(|report| is_agreed && report.has_store)
 }

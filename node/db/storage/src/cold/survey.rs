@@ -79,7 +79,7 @@ pub(super) struct Survey {
 
 pub(super) async fn gather(node: &Arc<StorageHandle>, question: Question) -> Survey {
     let meta = node.cluster().meta().get();
-    let reachable = meta.stores.keys().filter(|store| !node.cluster().is_silent(**store));
+    let reachable = meta.stores.keys().filter(|store| node.cluster().health().is_reachable(StoreId(**store)));
     let calls = reachable.map(|store| rpc::call(node, StoreId(*store), Request::Survey(question.clone()), TIMEOUT));
     let (mut shards, mut without_store) = (BTreeMap::<u64, ShardReport>::new(), 0);
     for response in join_all(calls.collect::<Vec<_>>()).await {

@@ -77,7 +77,7 @@ impl Thaw<'_> {
 fn check_space(Leader { node, local, .. }: &Leader, bytes: u64) -> Result<(), ColdError> {
     let meta = node.cluster().meta().get();
     let replicas = meta.shards.get(&local.id.0).into_iter().flat_map(|record| &record.replicas);
-    for store in replicas.map(|replica| replica.store).filter(|store| !node.cluster().is_silent(*store)) {
+    for store in replicas.map(|replica| replica.store).filter(|store| node.cluster().health().is_reachable(model::StoreId(*store))) {
         let disk = if store == node.cluster().store_id().0 {
             Some((node.cluster().disk_state().free_bytes(), node.cluster().config().storage.min_free_bytes))
         } else {

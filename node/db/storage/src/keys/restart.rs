@@ -32,8 +32,12 @@ pub fn obstacle(node: &StorageHandle, meta: &MetaState) -> Option<String> {
             let is_starting = node.cluster().clock().monotonic().saturating_sub(*since) < FIRST_PING_TIME;
             let may_hold = |store: &StoreId| {
                 *store != node.cluster().store_id()
-                    && (is_starting || !node.cluster().is_silent(store.0))
-                    && !node.cluster().conditions().lacks_key(*store, id)
+                    && (is_starting || node.cluster().health().is_reachable(*store))
+                    && !node
+                        .cluster()
+                        .health()
+                        .conditions(*store)
+                        .is_some_and(|told| told.missing_keys.iter().any(|key| key == id.as_str()))
             };
             let Some(holder) = shards_here(node, meta, id).flat_map(ShardRecord::voting_stores).find(may_hold) else { return false };
             format!("the key of workspace {id} is unavailable; do not restart node {holder}, which may still hold it")

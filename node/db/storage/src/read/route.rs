@@ -17,8 +17,6 @@ use tokio::time::Instant;
 const RECENT_AGE_MS_MAX: i64 = 2 * 86_400_000;
 /// How long a replica that has failed, or was overtaken by a hedge, is asked last.
 const AVOID_FOR: Duration = Duration::from_secs(10);
-/// A store that has not answered pings for this long is asked last.
-const SILENT_AFTER: Duration = Duration::from_millis(1500);
 
 /// What the reads of a node share.
 #[derive(Debug, Default)]
@@ -106,11 +104,8 @@ impl<'a> Route<'a> {
     fn peek(&mut self) -> Option<StoreId> {
         if self.waiting.is_empty() {
             let (node, shard, meta) = (self.node, self.shard, self.node.cluster().meta().get());
-            let is_suspect = |store| {
-                node.cluster().is_silent_for(store, SILENT_AFTER)
-                    || node.cluster().should_avoid(store)
-                    || node.routing().avoids(shard, store)
-            };
+            let health = node.cluster().health();
+            let is_suspect = |store| !health.may_read_from(store) || node.routing().avoids(shard, store);
             self.waiting = order(&meta, shard, node.cluster().store_id(), node.leaders().leader(node, &meta, shard, 0), is_suspect).into();
         }
         self.waiting.front().copied()

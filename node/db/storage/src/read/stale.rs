@@ -7,7 +7,8 @@ use super::fragment_service::ReadError;
 use super::scatter::client_of;
 use crate::StorageHandle;
 use crate::shard::LocalShard;
-use cluster::majority::{MISSING_AFTER, NoMajority};
+use cluster::health::NoMajority;
+use cluster::health::thresholds::MISSING_AFTER;
 use cluster::peers::{header, request};
 use futures::future::{BoxFuture, join_all};
 use model::time::format_time;
@@ -141,8 +142,11 @@ impl<'a> ShardRead<'a> {
         let began = Instant::now();
         loop {
             // A node that returns answers pings long before its replicas vote.
-            let stopped = || (began.elapsed() >= MISSING_AFTER).then(|| cluster.unavailable_majority(self.shard)).flatten();
-            if let Some(lost) = cluster.missing_majority(self.shard).or_else(stopped) {
+            let stopped = || {
+                let meta = (began.elapsed() >= MISSING_AFTER).then(|| cluster.meta().get())?;
+                cluster.availability(&meta).missing_majority(&meta, self.shard)
+            };
+            if let Some(lost) = cluster.health().missing_majority(self.shard).or_else(stopped) {
                 return lost;
             }
             sleep(CHECK_INTERVAL).await;
@@ -163,7 +167,7 @@ impl<'a> ShardRead<'a> {
         let cluster = node.cluster();
         let time_ms = if store == cluster.store_id() {
             complete_until(node.shards().get(shard)?.as_ref(), known_revision)
-        } else if cluster.is_silent_for(store, MISSING_AFTER) || cluster.meta().get().level < meta::LEVEL_OUTAGES {
+        } else if !cluster.health().is_present(store) || cluster.meta().get().level < meta::LEVEL_OUTAGES {
             None
         } else {
             let header = Some(header(&cluster.cluster_id(), cluster.store_id().0, PROBE_TIMEOUT));

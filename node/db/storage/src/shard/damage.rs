@@ -83,7 +83,9 @@ async fn drop_files(node: &Arc<StorageHandle>) {
 fn is_all_elsewhere(node: &StorageHandle) -> bool {
     let (meta, here) = (node.cluster().meta().get(), node.cluster().store_id());
     let mut records = meta.records().filter(|record| record.replicas.iter().any(|replica| replica.store == here.0));
-    records.all(|record| reconcile::is_quorum(record, |other| other.store != here.0 && !node.cluster().is_silent(other.store)))
+    records.all(|record| {
+        reconcile::is_quorum(record, |other| other.store != here.0 && node.cluster().health().is_reachable(model::StoreId(other.store)))
+    })
 }
 
 /// Finds the file that a compaction has failed on: RocksDB does not tell it. Reads everything, as fast as it can: a node that can write no checkpoint has

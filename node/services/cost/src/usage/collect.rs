@@ -135,7 +135,7 @@ async fn queries(node: &CostHandle, workspace: &str) -> Result<(State, bool), Ca
 
 /// Asks a node until it has sent its queries. Returns `false` if it is unreachable.
 async fn flush(node: &CostHandle, workspace: &str, store: StoreId) -> bool {
-    while store == node.local.store_id() || !node.peers.is_silent(store) {
+    while store == node.local.store_id() || node.peers.health().is_reachable(store) {
         if Arc::clone(&node.usage).flush(workspace, store).await.is_ok() {
             return true;
         }

@@ -47,7 +47,8 @@ pub(super) async fn collect_reports(node: &RulesHandle) {
     let stores: BTreeSet<StoreId> = shared.flat_map(|record| &record.replicas).map(|replica| StoreId(replica.store)).collect();
     let is_known = meta.level >= LEVEL_ALERT_POOL;
     let ask = |store: StoreId| async move {
-        let report = if is_known && !node.peers.is_silent(store) { pool_report_of(node, store, REPORT_TIMEOUT).await } else { None };
+        let report =
+            if is_known && node.peers.health().is_reachable(store) { pool_report_of(node, store, REPORT_TIMEOUT).await } else { None };
         (store, report)
     };
     let asked: Vec<_> = stores.into_iter().filter(|store| *store != own).map(ask).collect();

@@ -4,11 +4,10 @@
 //! order, and be refused beyond the out-of-order window.
 
 use crate::ScraperHandle;
+use db_client::thresholds::CUT_OFF_AFTER;
 use std::time::Duration;
 
-/// A node is cut off once no majority has answered for this long, which is before the others take its targets.
-const CUT_OFF_AFTER: Duration = Duration::from_millis(2500);
-/// How long after that its list of targets, and what it knows of the other nodes, may be outdated.
+/// How long after a cut its list of targets, and what it knows of the other nodes, may be outdated.
 const SETTLING: Duration = Duration::from_secs(2);
 /// How long newer scrapes wait for a spool that can be written.
 pub(super) const PRECEDENCE_MAX: Duration = Duration::from_secs(120);
@@ -45,7 +44,7 @@ pub(super) fn waits_for_other_node(node: &ScraperHandle, workspace: &str) -> boo
         return false;
     }
     let own = (node.lists.spooled_since_ms(workspace).unwrap_or(i64::MAX), node.local.store_id().0);
-    let mut others = node.lists.announced().into_iter().filter(|other| !node.peers.is_silent(model::StoreId(other.store)));
+    let mut others = node.lists.announced().into_iter().filter(|other| node.peers.health().is_reachable(model::StoreId(other.store)));
     others.any(|other| other.spooled_since_ms.get(workspace).is_some_and(|since_ms| (*since_ms, other.store) < own))
 }
 

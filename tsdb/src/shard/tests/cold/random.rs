@@ -287,7 +287,7 @@ fn c14_tombstones_are_cleaned_after_a_view_has_kept_a_forgotten_series() {
     for action in [delete(0), Action::Work(LEADER, Work::CleanTombstones), Action::HoldView, Action::Forget, delete(1)] {
         story.play(action);
     }
-    assert!(story.world.leader().cleanup.lock().has_series_in_head());
+    assert!(story.world.leader().removals.cleanup.lock().has_series_in_head());
     story.play(Action::Settle);
     story.world.check();
 }

@@ -7,13 +7,10 @@ use model::Timestamp;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 const ROUND_MS: i64 = 1000;
 /// A shorter interruption counts as a failover.
 const OUTAGE_MS_MIN: i64 = 4000;
-/// A node that has not answered for this long counts as down.
-const SILENCE: Duration = Duration::from_secs(2);
 
 /// The observations of this node.
 #[derive(Debug, Default)]
@@ -34,7 +31,7 @@ struct WriteHistory {
 
 impl WriteHistory {
     fn ongoing(&self, now_ms: Timestamp) -> Option<Outage> {
-        let start_ms = self.writable_ms - model::time::millis(SILENCE);
+        let start_ms = self.writable_ms - model::time::millis(db_client::thresholds::MISSING_AFTER);
         (now_ms - self.writable_ms > OUTAGE_MS_MIN).then_some(Outage { start_ms, end_ms: Outage::ONGOING })
     }
 
@@ -54,7 +51,7 @@ impl WriteHistories {
         }
         self.observed_ms = now_ms;
         let meta = node.metadata.view().get();
-        let unwritable = node.peers.unwritable_shards(&meta, SILENCE);
+        let unwritable = node.peers.unwritable_shards(&meta);
         self.workspaces.retain(|id, _| meta.workspaces.contains_key(id));
         for workspace in meta.workspaces.values() {
             let unobserved = WriteHistory { writable_ms: workspace.created_ms, ended: Vec::new() };

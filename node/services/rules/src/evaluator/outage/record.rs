@@ -121,7 +121,7 @@ async fn confirm(node: &Arc<RulesHandle>, leader: &Leader, observed: &[Outage], 
     if suspected.is_empty() {
         return suspected;
     }
-    let witnesses = node.peers.others().into_keys().filter(|store| !node.peers.is_silent_for(*store, ASK_INTERVAL));
+    let witnesses = node.peers.others().into_keys().filter(|store| node.peers.health().is_current(*store));
     // A node of an earlier release answers with an error.
     let answers = join_all(witnesses.map(|store| outages_seen_by(node, store, leader.workspace(), ASK_INTERVAL))).await;
     answers.into_iter().flatten().fold(suspected, |common, seen| intersection(&common, &seen))

@@ -1,23 +1,17 @@
-//! Finds the nodes that are much slower than a majority. Reads no clock and does no I/O.
+//! Finds the nodes that are much slower than a majority.
 //!
 //! Nodes that have the same reports reach the same result, so they need no agreement.
 
-use super::report::{DELAY_MAX, Report};
-use super::resources::CHUNK_READ_MAX;
+use super::report::Report;
+use super::thresholds::{APPLY_MAX, CHUNK_READ_MAX, COMMIT_MAX, DELAY_MAX, FACTOR, SCHEDULE_MAX, SYNC_MAX};
 use model::StoreId;
+use model::quorum::majority_of;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// An impaired node has a delay of at least this many times the longest one within the majority.
-const FACTOR: u32 = 4;
-const SYNC_MAX: Duration = Duration::from_secs(1);
-const APPLY_MAX: Duration = Duration::from_secs(3);
-const SCHEDULE_MAX: Duration = Duration::from_millis(100);
-pub(super) const COMMIT_MAX: Duration = Duration::from_secs(3);
-
 /// What keeps a node from making progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cause {
+pub enum ImpairmentCause {
     /// It does not answer this node's pings.
     Unreachable,
     /// Writes to its Raft log are slow or hang, or one to its chunk database hangs.
@@ -36,7 +30,7 @@ pub enum Cause {
     Commit,
 }
 
-impl Cause {
+impl ImpairmentCause {
     /// The value of the label `cause`.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -56,7 +50,7 @@ impl Cause {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Impairment {
     /// What waits.
-    pub cause: Cause,
+    pub cause: ImpairmentCause,
     /// For how long.
     pub delay: Duration,
 }
@@ -85,12 +79,12 @@ impl Comparison<'_> {
         }
         // Leaves the best majority. Of the two ends of a bad link, the one with the higher ID goes first.
         let mut suspects = Vec::new();
-        while sound.len() > self.reports.len() / 2 + 1 {
+        while sound.len() > majority_of(self.reports.len()) {
             suspects.extend(sound.iter().copied().max_by_key(|store| self.badness(*store, &sound)));
             sound.retain(|store| suspects.last() != Some(store));
         }
         // Commits are left out, because they wait for the followers too.
-        let delays = sound.iter().flat_map(|store| self.delays(*store, &sound)).filter(|(found, _)| found.cause != Cause::Commit);
+        let delays = sound.iter().flat_map(|store| self.delays(*store, &sound)).filter(|(found, _)| found.cause != ImpairmentCause::Commit);
         let baseline = delays.map(|(found, _)| found.delay.min(DELAY_MAX)).max().unwrap_or_default();
         let mut impaired = BTreeMap::new();
         for store in suspects.into_iter().rev() {
@@ -109,17 +103,17 @@ impl Comparison<'_> {
         let measured = move |from: StoreId, to: StoreId| report(from).and_then(|report| report.links.get(&to)).copied();
         let own = move |cause, delay: fn(&Report) -> Duration, limit| (cause, report(store).map(delay).unwrap_or_default(), limit);
         let links = peers.iter().filter_map(move |peer| {
-            let cause = if report(store).is_some() { Cause::Network(*peer) } else { Cause::Unreachable };
+            let cause = if report(store).is_some() { ImpairmentCause::Network(*peer) } else { ImpairmentCause::Unreachable };
             Some((cause, measured(store, *peer).max(measured(*peer, store))?, self.link_max))
         });
         let local = [
-            own(Cause::Disk, |report| report.sync, SYNC_MAX),
-            own(Cause::Read, |report| report.read, CHUNK_READ_MAX),
-            own(Cause::Descriptors, Report::descriptor_delay, DELAY_MAX),
-            own(Cause::Apply, |report| report.apply, APPLY_MAX),
-            own(Cause::Cpu, |report| report.schedule, SCHEDULE_MAX),
+            own(ImpairmentCause::Disk, |report| report.sync, SYNC_MAX),
+            own(ImpairmentCause::Read, |report| report.read, CHUNK_READ_MAX),
+            own(ImpairmentCause::Descriptors, Report::descriptor_delay, DELAY_MAX),
+            own(ImpairmentCause::Apply, |report| report.apply, APPLY_MAX),
+            own(ImpairmentCause::Cpu, |report| report.schedule, SCHEDULE_MAX),
         ];
-        let all = local.into_iter().chain(links).chain([own(Cause::Commit, |report| report.commit, COMMIT_MAX)]);
+        let all = local.into_iter().chain(links).chain([own(ImpairmentCause::Commit, |report| report.commit, COMMIT_MAX)]);
         all.map(|(cause, delay, limit)| (Impairment { cause, delay }, limit))
     }
 
@@ -128,8 +122,8 @@ impl Comparison<'_> {
         let mut badness = [Duration::ZERO; 3];
         for (Impairment { cause, delay }, limit) in self.delays(store, peers) {
             let rank = match (cause, delay >= limit) {
-                (Cause::Commit, false) => continue,
-                (Cause::Commit, true) => 1,
+                (ImpairmentCause::Commit, false) => continue,
+                (ImpairmentCause::Commit, true) => 1,
                 (_, true) => 0,
                 (_, false) => 2,
             };
@@ -148,10 +142,10 @@ impl Comparison<'_> {
 /// Returns a standstill of a node's own work, which is a fault whatever the other nodes do.
 pub(super) fn standstill(report: &Report) -> Option<Impairment> {
     let own = [
-        (Cause::Disk, report.sync),
-        (Cause::Read, report.read),
-        (Cause::Descriptors, report.descriptor_delay()),
-        (Cause::Apply, report.apply),
+        (ImpairmentCause::Disk, report.sync),
+        (ImpairmentCause::Read, report.read),
+        (ImpairmentCause::Descriptors, report.descriptor_delay()),
+        (ImpairmentCause::Apply, report.apply),
     ];
     own.map(|(cause, delay)| Impairment { cause, delay }).into_iter().find(Impairment::is_standstill)
 }

@@ -1,12 +1,10 @@
 //! The delays that a node measures and sends in its ping replies.
 
+use super::thresholds::DELAY_MAX;
 use model::StoreId;
 use proto::node::Progress as Wire;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
-
-/// The longest delay that is told apart from a standstill. A link that is down has this delay.
-pub(crate) const DELAY_MAX: Duration = Duration::from_secs(8);
 
 /// How long the work of one node waits.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -65,11 +63,11 @@ impl From<Wire> for Report {
 }
 
 /// The last `LEN` measurements of a delay.
-#[derive(Debug, Default)]
-pub(super) struct Window<const LEN: usize>(VecDeque<Duration>);
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Window<const LEN: usize>(VecDeque<Duration>);
 
 impl<const LEN: usize> Window<LEN> {
-    pub(super) fn push(&mut self, delay: Duration) {
+    pub(crate) fn push(&mut self, delay: Duration) {
         if self.0.len() == LEN {
             self.0.pop_front();
         }
@@ -77,7 +75,7 @@ impl<const LEN: usize> Window<LEN> {
     }
 
     /// Returns the longest delay that at least `count` measurements reach, or zero if there are fewer.
-    pub(super) fn reached_by(&self, count: usize) -> Duration {
+    pub(crate) fn reached_by(&self, count: usize) -> Duration {
         let mut delays = Vec::from(self.0.clone());
         delays.sort_unstable();
         delays.into_iter().nth_back(count - 1).unwrap_or_default()

@@ -1,23 +1,13 @@
 //! Turns the results of single comparisons into a state that does not flap. Times are monotonic.
 
-use super::compare::{Cause, Impairment};
+use super::compare::{Impairment, ImpairmentCause};
+use super::thresholds::{CONFIRM, CUTS_WITHIN, PROBATION_FIRST, PROBATION_MAX, RELAPSE_WITHIN};
 use model::StoreId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long a result must hold before it takes effect. Reports are up to a second old, and differ while a fault begins or ends.
-const CONFIRM: Duration = Duration::from_secs(2);
-/// How long a node that has recovered takes no leadership, rules or scrapes.
-const PROBATION_FIRST: Duration = Duration::from_secs(30);
-/// The probation doubles with each relapse, up to this time.
-const PROBATION_MAX: Duration = Duration::from_secs(480);
-/// A later fault is no relapse.
-const RELAPSE_WITHIN: Duration = Duration::from_secs(600);
-/// A cut that follows another one within this time starts the probation.
-const CUTS_WITHIN: Duration = Duration::from_secs(120);
-
 /// The suspected and the impaired nodes.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Standings(BTreeMap<StoreId, Standing>);
 
 #[derive(Clone, Copy, Debug)]
@@ -37,7 +27,7 @@ impl Standings {
     /// Records a comparison. A store that was unreachable and `answers` starts with a clean record, as after a restart.
     pub(super) fn update(&mut self, found: &BTreeMap<StoreId, Impairment>, answers: impl Fn(StoreId) -> bool, now: Duration) {
         self.0.retain(|store, standing| {
-            let has_returned = standing.impairment.cause == Cause::Unreachable && answers(*store);
+            let has_returned = standing.impairment.cause == ImpairmentCause::Unreachable && answers(*store);
             !has_returned && (found.contains_key(store) || (standing.is_confirmed() && now - standing.last_seen < CONFIRM))
         });
         for (&store, &impairment) in found {
@@ -56,7 +46,7 @@ impl Standings {
 }
 
 /// The time after an impairment during which this node is ready, but not fit to lead.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Probation {
     length: Duration,
     ends_at: Duration,
@@ -81,7 +71,7 @@ impl Probation {
 }
 
 /// When this node was cut off. A cut can be too short to impair it, and still cost an election in each group that it leads.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct CutHistory {
     was_cut_off: bool,
     last_ended_at: Option<Duration>,
@@ -112,7 +102,7 @@ mod tests {
     fn impaired(timeline: &str) -> String {
         let mut standings = Standings::default();
         let step = |(second, seen): (u64, char)| {
-            let cause = if seen == 'u' { Cause::Unreachable } else { Cause::Disk };
+            let cause = if seen == 'u' { ImpairmentCause::Unreachable } else { ImpairmentCause::Disk };
             let found = (seen != '.').then_some((STORE, Impairment { cause, delay: CONFIRM })).into_iter().collect();
             standings.update(&found, |_| seen != 'u', Duration::from_secs(second));
             if standings.get(STORE).is_some() { 'x' } else { '.' }

@@ -1,12 +1,8 @@
 //! Watches the chunk database and the file descriptors of this node.
 
 use super::report::Report;
+use super::thresholds::{CHUNK_READ_MAX, CHUNK_WRITE_MAX};
 use std::time::Duration;
-
-/// A write to the chunk database can wait for a flush or move large files, so it counts as hung only after this time.
-const CHUNK_WRITE_MAX: Duration = Duration::from_secs(20);
-/// The same for a read, which fetches a few blocks.
-pub(super) const CHUNK_READ_MAX: Duration = Duration::from_secs(3);
 
 /// Identifies the oldest calls to the chunk database that are in progress. A number repeats only while one call lasts.
 #[derive(Clone, Copy, Debug, Default)]
@@ -19,7 +15,7 @@ pub struct OldestCalls {
 
 /// The observations of earlier rounds.
 #[derive(Debug, Default)]
-pub(super) struct ResourceWatch {
+pub(crate) struct ResourceWatch {
     read: OldestCall,
     write: OldestCall,
     /// One bit for each of the last eight rounds, set if no descriptor was free.
@@ -29,13 +25,13 @@ pub(super) struct ResourceWatch {
 
 impl ResourceWatch {
     /// Adds the calls that hang to `report`.
-    pub(super) fn note_calls(&mut self, oldest: OldestCalls, now: Duration, report: &mut Report) {
+    pub(crate) fn note_calls(&mut self, oldest: OldestCalls, now: Duration, report: &mut Report) {
         report.read = self.read.delay(oldest.read, now, CHUNK_READ_MAX);
         report.sync = report.sync.max(self.write.delay(oldest.write, now, CHUNK_WRITE_MAX));
     }
 
     /// Returns whether descriptors are lacking. At the limit one is free now and then, so a lack ends only after eight good rounds.
-    pub(super) fn note_descriptors(&mut self, is_exhausted: bool) -> bool {
+    pub(crate) fn note_descriptors(&mut self, is_exhausted: bool) -> bool {
         self.exhausted_rounds = (self.exhausted_rounds << 1) | u8::from(is_exhausted);
         if !self.lacks_descriptors && self.exhausted_rounds.count_ones() > 1 {
             self.lacks_descriptors = true;
