@@ -15,7 +15,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 impl Shard {
     /// Releases all days that wait for it, and returns the first error. The caller holds `checkpoints.writer`.
     pub(in crate::shard) fn release_cold_days(&self, stop: &AtomicBool) -> Result<(), StoreError> {
-        let (durable, store) = (self.checkpoints.durable_cold.lock().clone(), self.store());
+        let durable = self.checkpoints.durable_cold.lock().clone();
+        let store = self.store();
         let mut days: BTreeSet<Day> = store.view().parts().iter().filter(|part| is_needless(&durable, part)).map(|part| part.day).collect();
         days.extend(durable.to_index.keys());
         if days.is_empty() {
