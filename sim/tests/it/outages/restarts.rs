@@ -241,24 +241,36 @@ const GONE: &str = "{alert: Gone, expr: 'absent_over_time(up{job=\"web\", instan
 
 #[test]
 fn a_sender_that_gets_503_causes_no_false_page_and_delays_no_other() {
-    for (refused_after_s, refused_for_s) in [(0, 75), (7, 60), (25, 50)] {
-        scenario::run(async |cluster| {
-            run(cluster, GONE, async |server| {
-                server.is_refusing.store(true, Ordering::Relaxed);
-                server.sleep(refused_after_s).await;
-                let refused_s = server.set_pods(&["b!"]);
-                server.sleep(refused_for_s).await;
-                server.assert_paged_once("Down", refused_s, PAGE_DELAY_S);
-                let times = (refused_s..server.now_s()).step_by(SCRAPE_INTERVAL_S as usize);
-                let samples: Vec<_> = times.map(|time_s| (time_s * 1000, 1.0)).collect();
-                server.node.write("default", &[Series::new("up", &[("job", "web"), ("instance", "a")], &samples)]).await.assert_status(204);
-                server.set_pods(&["a", "b"]);
-                server.sleep(90).await;
-                assert_eq!(server.incidents("Gone", refused_s), []);
-            })
-            .await;
-        });
-    }
+    refuse_a_sender(0, 75);
+}
+
+#[test]
+fn a_sender_that_gets_503_between_two_scrapes_causes_no_false_page() {
+    refuse_a_sender(7, 60);
+}
+
+#[test]
+fn a_sender_that_gets_503_after_a_pause_causes_no_false_page() {
+    refuse_a_sender(25, 50);
+}
+
+fn refuse_a_sender(refused_after_s: u64, refused_for_s: u64) {
+    scenario::run(async |cluster| {
+        run(cluster, GONE, async |server| {
+            server.is_refusing.store(true, Ordering::Relaxed);
+            server.sleep(refused_after_s).await;
+            let refused_s = server.set_pods(&["b!"]);
+            server.sleep(refused_for_s).await;
+            server.assert_paged_once("Down", refused_s, PAGE_DELAY_S);
+            let times = (refused_s..server.now_s()).step_by(SCRAPE_INTERVAL_S as usize);
+            let samples: Vec<_> = times.map(|time_s| (time_s * 1000, 1.0)).collect();
+            server.node.write("default", &[Series::new("up", &[("job", "web"), ("instance", "a")], &samples)]).await.assert_status(204);
+            server.set_pods(&["a", "b"]);
+            server.sleep(90).await;
+            assert_eq!(server.incidents("Gone", refused_s), []);
+        })
+        .await;
+    });
 }
 
 #[test]
