@@ -2,6 +2,7 @@
 """Measures the server CPU time of dashboard requests, without result caches, and compares the answers.
 
 histograms  Quantiles and heat maps over two hours of native histograms. VictoriaMetrics does not store them and is left out.
+rule        An instant query for a quantile over such histograms, which are 30 s apart.
 labels      The label and series calls of variables and query editors, on Kubernetes-like labels with 100 series a pod.
 
 The servers file is that of sidebyside.py. The exit code is 1 if a request fails or two servers answer differently.
@@ -25,12 +26,13 @@ from backup import post, varint
 from launcher import BenchmarkError, Json, Server, run_main, running
 from sidebyside import HERE, results_match, select_servers
 
-INTERVAL_S = 15
+INTERVALS_S = {"histograms": 15, "rule": 30}
 HISTORY_S = 7200
 SCHEMA = 3
 DISTINCT_HISTORIES = 20
 SERIES_PER_POD = 100
-DEFAULT_SERIES = {"histograms": 500, "labels": 500_000}
+DEFAULT_SERIES = {"histograms": 500, "rule": 1000, "labels": 500_000}
+WRITE_HEADERS = {"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf"}
 RATE = "rate(request_seconds[5m])"
 METRIC = "container_metric_3_total"
 REQUESTS: dict[str, dict[str, tuple[str, Json]]] = {
@@ -41,6 +43,7 @@ REQUESTS: dict[str, dict[str, tuple[str, Json]]] = {
         "heat map": ("query_range", {"query": "sum(increase(request_seconds[1m]))", "step": 60}),
         "request rate": ("query_range", {"query": f"histogram_count(sum({RATE}))", "step": 60}),
     },
+    "rule": {"quantile by namespace": ("query", {"query": f"histogram_quantile(0.9, sum by (namespace) ({RATE}))"})},
     "labels": {
         "metric names": ("label/__name__/values", {}),
         "metrics of a namespace": ("label/__name__/values", {"match[]": '{namespace="team-7"}'}),
@@ -59,6 +62,10 @@ REQUESTS: dict[str, dict[str, tuple[str, Json]]] = {
 
 def field(number: int, payload: bytes) -> bytes:
     return varint(number << 3 | 2) + varint(len(payload)) + payload
+
+
+def snappy_literal(request: bytes) -> bytes:
+    return varint(len(request)) + b"\xfc" + struct.pack("<I", len(request) - 1) + request
 
 
 def zigzag(value: int) -> bytes:
@@ -89,12 +96,12 @@ def encode_histogram(buckets: Counter[int], total: float, time_s: int) -> bytes:
     return field(4, b"".join(parts))
 
 
-def latency_history(seed: int, end_s: int) -> Iterator[bytes]:
+def latency_history(seed: int, end_s: int, interval_s: int) -> Iterator[bytes]:
     """Yields the samples of a process with log-normal latencies. New buckets appear now and then, and one process in ten restarts."""
     dice = random.Random(seed)
     buckets: Counter[int] = Counter()
     total = 0.0
-    for number, time_s in enumerate(range(end_s - HISTORY_S + 7, end_s, INTERVAL_S)):
+    for number, time_s in enumerate(range(end_s - HISTORY_S + 7, end_s, interval_s)):
         if seed % 10 == 0 and number == 200 + seed:
             buckets.clear()
             total = 0.0
@@ -104,8 +111,8 @@ def latency_history(seed: int, end_s: int) -> Iterator[bytes]:
         yield encode_histogram(buckets, total, time_s)
 
 
-def histogram_writes(series: int, end_s: int) -> Iterator[bytes]:
-    histories = [latency_history(seed, end_s) for seed in range(DISTINCT_HISTORIES)]
+def histogram_writes(series: int, end_s: int, interval_s: int) -> Iterator[bytes]:
+    histories = [latency_history(seed, end_s, interval_s) for seed in range(DISTINCT_HISTORIES)]
     pods = [encode_labels(__name__="request_seconds", namespace=f"team-{pod // 7 % 10}", pod=f"app-{pod}") for pod in range(series)]
     for samples in zip(*histories, strict=True):
         yield b"".join(field(1, labels + sample) for labels, sample in zip(pods, itertools.cycle(samples)))
@@ -139,11 +146,9 @@ def load(server: Server, args: argparse.Namespace) -> int:
     marker = server.directory / "loaded"
     if not marker.exists():
         end_s = int(time.time()) // 60 * 60
-        writes = histogram_writes if args.suite == "histograms" else label_writes
-        for request in writes(args.series or DEFAULT_SERIES[args.suite], end_s):
-            snappy_literal = varint(len(request)) + b"\xfc" + struct.pack("<I", len(request) - 1) + request
-            headers = {"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf"}
-            post(server.spec["write"].split(",")[0], snappy_literal, headers)
+        series = args.series or DEFAULT_SERIES[args.suite]
+        for request in label_writes(series, end_s) if args.suite == "labels" else histogram_writes(series, end_s, INTERVALS_S[args.suite]):
+            post(server.spec["write"].split(",")[0], snappy_literal(request), WRITE_HEADERS)
         marker.write_text(str(end_s))
     await_idle(server)
     return int(marker.read_text())
@@ -155,7 +160,7 @@ def comparable(answer: Json, end_s: int) -> Any:
         return sorted(json.dumps(item, sort_keys=True) for item in answer["data"])
     result = sorted(answer["data"]["result"], key=lambda series: sorted(series["metric"].items()))
     for series in result:
-        for point in series.get("values", []) + series.get("histograms", []):
+        for point in series.get("values", []) + series.get("histograms", []) + [series.get("value", [0])]:
             point[0] -= end_s
     return result and [result, answer.get("warnings"), answer.get("infos")]
 
@@ -165,7 +170,7 @@ def measure(server: Server, args: argparse.Namespace, expected: Json) -> Figures
     end_s = load(server, args)
     figures = {}
     for title, (route, parameters) in REQUESTS[args.suite].items():
-        form = {"start": end_s - HISTORY_S + 600, "end": end_s, **parameters}
+        form = {"start": end_s - HISTORY_S + 600, "end": end_s, "time": end_s, **parameters}
         figures[f"{title}, CPU ms"], answer = request_cost(server, route, form)
         found = comparable(answer, end_s)
         if not found or not results_match(expected.setdefault(title, found), found):
@@ -185,7 +190,7 @@ def main() -> None:
     rows = {}
     expected: Json = {}
     for name, spec in select_servers(args.servers, args.only).items():
-        if name.startswith("victoria-metrics") and args.suite == "histograms":
+        if name.startswith("victoria-metrics") and args.suite != "labels":
             continue
         if name.startswith("prometheus"):
             spec["start"][0].append("--enable-feature=native-histograms")

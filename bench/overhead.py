@@ -7,6 +7,7 @@ late     VictoriaMetrics and one node store 130 samples of 61,300 series and res
          lie between them.
 cache    A node without replicas routes all writes, with a series cache that holds all series and with one that holds about 39 %.
 idle     Three nodes get no requests.
+pauses   Four and eight connections pause 12 ms between their requests, to nodes with and without the wait for a batch.
 senders  VictoriaMetrics, one node and three nodes get one request of 50 samples per second from each of 500 connections.
 
 The exit code is 1 if a server cannot be run or falls behind.
@@ -14,14 +15,20 @@ The exit code is 1 if a server cannot be run or falls behind.
 
 import argparse
 import contextlib
+import http.client
 import json
 import os
 import signal
 import subprocess
 import time
+import urllib.parse
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 
+from backup import varint
+from dashboards_cost import WRITE_HEADERS, encode_labels, field, snappy_literal
 from growth import PROFILE, SERIES_PER_INSTANCE
 from launcher import BenchmarkError, Json, Process, Server, free_address, local_cluster, read_proc, run_main, running, single_node
 from live import DELIVERED_MIN, sum_metric
@@ -30,6 +37,7 @@ from sidebyside import HERE
 
 RULE_GROUPS = 5
 IDLE_S = 8
+PAUSE_S = 0.012
 # The samples of a series are one second apart and begin this long ago, so that the rules find them.
 HISTORY_S = 120
 STEPS_MAX = 3000
@@ -221,6 +229,33 @@ def senders(args: argparse.Namespace) -> Figures:
         return measure_writes(args, servers, connections=500, batch=50, rate=25_000)
 
 
+def pausing_sender(server: Server, number: int, seconds: int) -> float:
+    """Returns the requests per second."""
+    url = urllib.parse.urlsplit(server.spec["write"])
+    labels = encode_labels(__name__="paused", sender=str(number))
+    requests = 0
+    end = time.monotonic() + seconds
+    with contextlib.closing(http.client.HTTPConnection(url.netloc, timeout=30)) as connection:
+        while time.monotonic() < end:
+            request = field(1, labels + field(2, b"\x10" + varint(time.time_ns() // 1_000_000)))
+            connection.request("POST", url.path, snappy_literal(request), WRITE_HEADERS)
+            response = connection.getresponse()
+            if response.read() or response.status != 204:
+                raise BenchmarkError(f"a write got the status {response.status}")
+            requests += 1
+            time.sleep(PAUSE_S)
+    return requests / seconds
+
+
+def pauses(args: argparse.Namespace) -> Figures:
+    columns: Figures = {}
+    for name, waits in {"No wait": "false", "Default": "true"}.items():
+        with running(name, single_node(args.flotilla, f"--ingest.batch-wait={waits}")) as server, ThreadPoolExecutor(8) as pool:
+            send_all = partial(pool.map, partial(pausing_sender, server, seconds=args.seconds))
+            columns[name] = {f"Requests per second, {count} senders": sum(send_all(range(count))) for count in (4, 8)}
+    return by_figure(columns)
+
+
 def report(figures: Figures) -> None:
     print("".ljust(36) + "".join(name.rjust(20) for name in next(iter(figures.values()))))
     for figure, row in figures.items():
@@ -231,7 +266,7 @@ def report(figures: Figures) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
-    benchmarks = {benchmark.__name__: benchmark for benchmark in (shards, late, cache, idle, senders)}
+    benchmarks = {benchmark.__name__: benchmark for benchmark in (shards, late, cache, idle, pauses, senders)}
     add("what", choices=benchmarks)
     add("--shards", type=int, nargs="+", default=[1, 8, 32], help="the numbers of shards to compare (default: %(default)s)")
     add("--rules", action=argparse.BooleanOptionalAction, default=True, help="whether `shards` also measures rules")

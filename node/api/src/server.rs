@@ -8,6 +8,7 @@
 //! | [`prefix`] | the route prefix and the external path of `flotilla prometheus` |
 //! | `cors` | what pages of other origins may do |
 //! | `host` | the host names that browsers may use without access control |
+//! | `sender_pace` | whether the writes of a connection may wait |
 //! | `write_alignment` | the common start of the writes of many senders |
 //! | `memory` | the memory of documents and of large responses |
 //! | `dispatch` | the handler of each endpoint |
@@ -22,5 +23,6 @@ mod memory;
 pub mod prefix;
 mod request_target;
 pub mod router;
+mod sender_pace;
 pub mod serve;
 mod write_alignment;

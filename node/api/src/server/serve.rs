@@ -167,7 +167,7 @@ pub async fn serve_connection<I>(
 ) where
     I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let service = TowerToHyperService::new(WithPeer { router, peer, is_tls, activity, draining: draining.clone() });
+    let service = TowerToHyperService::new(WithPeer { router, peer, is_tls, activity, pace: Arc::default(), draining: draining.clone() });
     let connection = builder.serve_connection(TokioIo::new(EscapedQueries::new(stream)), service);
     tokio::pin!(connection);
     let ended = tokio::select! {
@@ -189,6 +189,7 @@ struct WithPeer {
     peer: PeerAddress,
     is_tls: bool,
     activity: Option<Arc<Activity>>,
+    pace: Arc<parking_lot::Mutex<super::sender_pace::SenderPace>>,
     draining: CancellationToken,
 }
 
@@ -210,7 +211,8 @@ where
         if self.is_tls {
             request.extensions_mut().insert(OverTls);
         }
-        if let Some(pause) = self.activity.as_ref().and_then(|activity| activity.pause()) {
+        let pause = self.activity.as_ref().and_then(|activity| activity.pause());
+        if let Some(pause) = pause.filter(|pause| self.pace.lock().may_wait(tokio::time::Instant::now(), *pause)) {
             request.extensions_mut().insert(Pause(pause));
         }
         // A request is in progress until its response body has been sent.

@@ -110,7 +110,6 @@ async fn send(
     deadline: Instant,
 ) -> Vec<PartOutcome> {
     let mut outcomes: Vec<Option<PartOutcome>> = vec![None; parts.len()];
-    let now_ms = node.cluster().clock().now_ms();
     let open_part = |(index, part): (usize, &ShardWrite)| Open {
         index,
         shard: part.shard,
@@ -119,7 +118,7 @@ async fn send(
         rows: part.rows.clone(),
         kind,
         twin: part.twin.clone(),
-        pause: batch::pause_for(&part.rows, now_ms),
+        pause: batch::pause_for(&part.rows),
         error: RouteError::NotSent,
     };
     let mut open: Vec<Open> = parts.iter().enumerate().map(open_part).collect();

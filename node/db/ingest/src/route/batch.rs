@@ -1,6 +1,7 @@
 //! Sends the parts of many requests to a node in one RPC, shortly before its shards propose them.
 //!
-//! A request waits here only if its leader would make it wait anyway. Replies are separate, so a stuck shard delays no other.
+//! A request waits here only if its leader would make it wait anyway. Scrapes do not wait, but those that are written together share an
+//! RPC. Replies are separate, so a stuck shard delays no other.
 
 use base::ticks::WallClockTicks;
 use cluster::ClusterHandle;
@@ -15,13 +16,9 @@ use std::time::Duration;
 use storage::shard::runner::{BATCH_PERIOD, BatchWait};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use tsdb::rows::Rows;
 
 /// A sender that pauses less between its requests has a backlog, and would lose throughput by waiting.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
-/// The pause of a distant sender includes its round trip. So samples of this age also show a backlog, unless the pause is long.
-const BACKLOG_AGE_MS: i64 = 15_000;
-const BACKLOG_PAUSE_MAX: Duration = Duration::from_millis(200);
 /// A larger part is worth an entry of its own. It has about a thousand samples.
 const PART_BYTES_MAX: usize = 64 << 10;
 /// The bytes of plain rows in one RPC.
@@ -41,11 +38,8 @@ pub fn after_pause<F: Future>(pause: Option<Duration>, request: F) -> impl Futur
 }
 
 /// Returns the pause of the current request's sender, if a part with these rows may wait.
-pub(super) fn pause_for(rows: &[u8], now_ms: i64) -> Option<Duration> {
-    let pause = SENDER_PAUSE.try_with(|pause| *pause).ok()?.filter(|_| rows.len() <= PART_BYTES_MAX)?;
-    let first = Rows::new(rows).map_while(Result::ok).find_map(|row| row.samples().next());
-    let is_current = first.is_some_and(|sample| now_ms.saturating_sub(sample.timestamp_ms) < BACKLOG_AGE_MS);
-    (is_current || pause >= BACKLOG_PAUSE_MAX).then_some(pause)
+pub(super) fn pause_for(rows: &[u8]) -> Option<Duration> {
+    SENDER_PAUSE.try_with(|pause| *pause).ok()?.filter(|_| rows.len() <= PART_BYTES_MAX)
 }
 
 /// The receiver of a batch.
@@ -53,6 +47,7 @@ pub(super) fn pause_for(rows: &[u8], now_ms: i64) -> Option<Duration> {
 pub(super) struct BatchTarget {
     pub(super) store: StoreId,
     pub(super) workspace: String,
+    pub(super) is_for_scrapes: bool,
 }
 
 #[derive(Debug, Default)]
@@ -102,7 +97,7 @@ impl WriteBatcher {
         plain_bytes: usize,
     ) -> Result<Vec<oneshot::Receiver<WritePartReply>>, Vec<WritePart>> {
         let is_batched = |part: &WritePart| self.reports.lock().get(&ShardId(part.shard)).is_some_and(|at| at.elapsed() < REPORT_LIFETIME);
-        if plain_bytes > BATCH_BYTES_MAX || !parts.iter().any(is_batched) {
+        if plain_bytes > BATCH_BYTES_MAX || !(target.is_for_scrapes || parts.iter().any(is_batched)) {
             return Err(parts);
         }
         let mut open = self.open.lock();
@@ -124,9 +119,11 @@ impl WriteBatcher {
     }
 
     async fn send(self: Arc<Self>, cluster: Arc<ClusterHandle>, target: BatchTarget) {
-        tokio::time::sleep_until(self.departures.next(BATCH_PERIOD, || now_ms(&cluster) + LEAD_MS)).await;
+        if !target.is_for_scrapes {
+            tokio::time::sleep_until(self.departures.next(BATCH_PERIOD, || now_ms(&cluster) + LEAD_MS)).await;
+        }
         let Some(OpenBatch { parts, replies, .. }) = self.open.lock().remove(&target) else { return };
-        let BatchTarget { store, workspace } = target;
+        let BatchTarget { store, workspace, .. } = target;
         let left = super::BUDGET + cluster.groups().sync_allowance();
         let call = async {
             let mut client = cluster.peers().client(&cluster.meta().get().stores.get(&store.0)?.report.rpc_address).ok()?;
@@ -182,18 +179,8 @@ mod tests {
 
     #[test]
     fn c16_only_small_parts_of_senders_without_a_backlog_may_wait() {
-        let rows = |count| {
-            let mut builder = tsdb::rows::RowsBuilder::default();
-            for number in 0..count {
-                builder.series(number, number.into(), 0, &[]);
-                builder.sample(model::Sample { timestamp_ms: 0, value: 1.0 });
-            }
-            builder.finish()
-        };
-        let may_wait =
-            |pause, count, age_ms| after_pause(Some(pause), async { pause_for(&rows(count), age_ms).is_some() }).now_or_never().unwrap();
-        assert!(may_wait(PAUSE_MIN, 500, 5000) && may_wait(BACKLOG_PAUSE_MAX, 1, BACKLOG_AGE_MS));
-        assert!(!may_wait(PAUSE_MIN, 2000, 0) && !may_wait(PAUSE_MIN / 2, 1, 0) && !may_wait(5 * PAUSE_MIN, 1, BACKLOG_AGE_MS));
-        assert_eq!(pause_for(&rows(1), 0), None, "rules and scrapes");
+        let may_wait = |pause, bytes| after_pause(Some(pause), async { pause_for(&vec![0; bytes]).is_some() }).now_or_never().unwrap();
+        assert!(may_wait(PAUSE_MIN, PART_BYTES_MAX) && !may_wait(PAUSE_MIN, PART_BYTES_MAX + 1) && !may_wait(PAUSE_MIN / 2, 1));
+        assert_eq!(pause_for(&[0]), None, "rules and scrapes");
     }
 }

@@ -84,12 +84,13 @@ impl Call<'_> {
     /// As [`Self::send`], together with the parts of other requests if the leader would make them wait.
     async fn send_or_join_batch(&self, parts: Vec<WritePart>, plain_bytes: usize) -> Result<Vec<WritePartReply>, Outcome> {
         let cluster = self.node.cluster();
-        let may_wait = parts.iter().all(|part| part.pause_ms > 0);
+        let is_for_scrapes = parts.iter().all(|part| part.is_scrape);
+        let may_wait = is_for_scrapes || parts.iter().all(|part| part.pause_ms > 0);
         if !may_wait || self.may_relay || self.meta.level < LEVEL_WRITE_BATCH || cluster.is_stopping() {
             return self.send(parts).await;
         }
         let shards: Vec<ShardId> = parts.iter().map(|part| ShardId(part.shard)).collect();
-        let target = BatchTarget { store: self.store, workspace: self.workspace.to_owned() };
+        let target = BatchTarget { store: self.store, workspace: self.workspace.to_owned(), is_for_scrapes };
         let receivers = match self.node.batcher().join(cluster, target, parts, plain_bytes) {
             Ok(receivers) => receivers,
             Err(parts) => return self.send(parts).await,
