@@ -35,6 +35,13 @@ pub(crate) struct Index {
 /// What a pair costs beside its text, roughly: the map entry, the two counters in front of each text, the posting.
 const PAIR_BYTES: u64 = 96;
 
+/// Appends IDs as far as they ascend, which needs no search, and inserts the others.
+fn add_all(bitmap: &mut RoaringBitmap, sids: &[u32]) {
+    if let Err(unsorted) = bitmap.append(sids.iter().copied()) {
+        bitmap.extend(&sids[unsorted.valid_until() as usize..]);
+    }
+}
+
 impl Index {
     /// Adds a series under its labels, which come sorted by name; returns the bytes of its [`Pairs`].
     pub(crate) fn insert<'a>(&mut self, sid: u32, labels: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<u8> {
@@ -48,14 +55,29 @@ impl Index {
         pairs
     }
 
-    /// Adds a series under pairs that [`Index::restore_pair`] made known.
-    pub(crate) fn restore_series(&mut self, sid: u32, pairs: Pairs<'_>) {
-        for pair in pairs.iter() {
-            if let Some(posting) = self.postings.get_mut(pair as usize) {
-                posting.insert(sid);
+    /// Adds series under pairs that [`Index::restore_pair`] made known. `batches` is a buffer.
+    pub(crate) fn restore_series<'a>(&mut self, series: impl Iterator<Item = (u32, Pairs<'a>)>, batches: &mut Vec<Vec<u32>>) {
+        batches.resize_with(self.postings.len(), Vec::new);
+        let (mut batched, mut sids) = (Vec::new(), Vec::new());
+        for (sid, pairs) in series {
+            sids.push(sid);
+            for pair in pairs.iter().map(|pair| pair as usize) {
+                match self.postings.get_mut(pair) {
+                    Some(Posting::Bitmap(_)) => {
+                        batched.extend(batches[pair].is_empty().then_some(pair));
+                        batches[pair].push(sid);
+                    }
+                    Some(posting) => posting.insert(sid),
+                    None => {}
+                }
             }
         }
-        self.all.insert(sid);
+        for pair in batched {
+            if let Posting::Bitmap(bitmap) = &mut self.postings[pair] {
+                add_all(bitmap, &std::mem::take(&mut batches[pair]));
+            }
+        }
+        add_all(&mut self.all, &sids);
     }
 
     /// Gives a pair the number it had in a checkpoint.

@@ -174,6 +174,9 @@ impl EntryBuilder {
     }
 }
 
+/// Slots that are compared with a series before the table is searched, which misses the processor's cache twice.
+const LOOKAHEAD: u32 = 12;
+
 #[derive(Default)]
 struct Resolver<'a> {
     hash: PartHash,
@@ -181,6 +184,8 @@ struct Resolver<'a> {
     created_at: HashMap<u128, u32>,
     /// Slot that the next row's series probably has: senders repeat their order, and slots were given in it.
     predicted: u32,
+    /// Whether the last series that was not predicted lay far away.
+    is_scattered: bool,
     ways: Ways,
     samples: u64,
     /// Those of `created` that are not continuing.
@@ -257,18 +262,20 @@ impl<'a> Resolver<'a> {
     }
 
     fn known(&mut self, head: &Head, fp128: u128) -> Option<u32> {
-        if let Some(series) = head.series(self.predicted)
-            && series.fp128 == fp128
-        {
+        // A sender with several connections leaves out the series of the others.
+        let ahead = if self.is_scattered { 1 } else { LOOKAHEAD };
+        let has_it = |slot| Some((slot, head.series(slot).filter(|series| series.fp128 == fp128)?.sid));
+        if let Some((slot, sid)) = (self.predicted..self.predicted.saturating_add(ahead)).find_map(has_it) {
             self.ways.predicted += 1;
-            self.predicted += 1;
-            return Some(series.sid);
+            self.predicted = slot + 1;
+            return Some(sid);
         }
         let Some(slot) = head.slot_of_fp(fp128) else {
             self.ways.new += 1;
             return None;
         };
         self.ways.table += 1;
+        self.is_scattered = slot.wrapping_sub(self.predicted) >= 2 * LOOKAHEAD;
         self.predicted = slot + 1;
         head.series(slot).map(|series| series.sid)
     }

@@ -159,7 +159,7 @@ impl<'a> Reader<'a> {
 
 /// Appends the checksum of `out[from..]`.
 pub fn put_crc(out: &mut Vec<u8>, from: usize) {
-    let crc = crc32c::crc32c(out.get(from..).unwrap_or_default());
+    let crc = crc_fast::crc32_iscsi(out.get(from..).unwrap_or_default());
     out.extend_from_slice(&crc.to_le_bytes());
 }
 
@@ -169,7 +169,7 @@ pub fn put_crc(out: &mut Vec<u8>, from: usize) {
 /// The bytes are too short or the checksum is wrong.
 pub fn check_crc(bytes: &[u8]) -> Result<&[u8], Corruption> {
     let (body, crc) = bytes.split_last_chunk::<4>().ok_or(Corruption::new("cut off"))?;
-    if crc32c::crc32c(body) == u32::from_le_bytes(*crc) { Ok(body) } else { Err(Corruption::new("checksum")) }
+    if crc_fast::crc32_iscsi(body) == u32::from_le_bytes(*crc) { Ok(body) } else { Err(Corruption::new("checksum")) }
 }
 
 #[cfg(test)]

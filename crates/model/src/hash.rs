@@ -1,7 +1,8 @@
 //! Hashes of label sets and the choice of a shard. Frozen: stored data and routing depend on every bit.
 
 use crate::labels::{Labels, METRIC_NAME};
-use xxhash_rust::xxh3::{Xxh3, xxh3_128_with_seed};
+use std::ops::Range;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed, xxh3_128_with_seed};
 
 /// Ends each name and each value; no UTF-8 text holds it.
 const SEPARATOR: u8 = 0xff;
@@ -27,7 +28,7 @@ impl PlacementHasher {
 
     /// Adds one label; pairs must come sorted by name.
     pub fn label(&mut self, name: &[u8], value: &[u8]) {
-        if name == METRIC_NAME.as_bytes() || name == b"le" || name == b"__type__" || name == b"__unit__" {
+        if !decides_placement(name) {
             return;
         }
         self.0.update(name);
@@ -44,6 +45,11 @@ impl PlacementHasher {
     }
 }
 
+#[inline]
+fn decides_placement(name: &[u8]) -> bool {
+    name != METRIC_NAME.as_bytes() && !matches!(name, b"le" | b"__type__" | b"__unit__")
+}
+
 /// Both hashes of a label set under a workspace's key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
@@ -58,27 +64,37 @@ pub struct Identity {
 pub struct Identifier {
     key: u64,
     bytes: Vec<u8>,
-    placement: PlacementHasher,
+    /// The parts of `bytes` that take no part in the placement.
+    ignored: Vec<Range<usize>>,
 }
 
 impl Identifier {
     /// Hashes under the workspace's constant key.
     #[must_use]
     pub fn new(key: u64) -> Self {
-        Self { key, bytes: Vec::with_capacity(256), placement: PlacementHasher::new(key) }
+        Self { key, bytes: Vec::with_capacity(256), ignored: Vec::new() }
     }
 
     /// Both hashes of labels that come sorted by name.
     pub fn identify<'a>(&mut self, labels: impl IntoIterator<Item = (&'a str, &'a str)>) -> Identity {
         self.bytes.clear();
         for (name, value) in labels {
-            self.placement.label(name.as_bytes(), value.as_bytes());
+            let start = self.bytes.len();
             put_label(&mut self.bytes, name, value);
+            if !decides_placement(name.as_bytes()) {
+                self.ignored.push(start..self.bytes.len());
+            }
         }
-        Identity { fp128: xxh3_128_with_seed(&self.bytes, self.key), placement: self.placement.finish() }
+        let fp128 = xxh3_128_with_seed(&self.bytes, self.key);
+        // One call hashes the rest several times faster than a stream of its pieces.
+        while let Some(ignored) = self.ignored.pop() {
+            self.bytes.drain(ignored);
+        }
+        Identity { fp128, placement: xxh3_64_with_seed(&self.bytes, self.key) }
     }
 }
 
+#[inline]
 fn put_label(out: &mut Vec<u8>, name: &str, value: &str) {
     out.extend_from_slice(name.as_bytes());
     out.push(SEPARATOR);
@@ -137,6 +153,16 @@ mod tests {
         assert_eq!(placement_hash(&series, 0x5eed), placement_hash(&typed, 0x5eed));
         assert_eq!(placement_hash(&series, 0x5eed), GOLDEN_PLACEMENT);
         assert_eq!(fp128(&series, 0x5eed), GOLDEN_FP128);
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn c8_both_ways_to_hash_agree(pairs in proptest::collection::btree_map("__name__|__unit__|le|[A-z]{1,9}", ".{1,150}", 0..9), key: u64) {
+            let series = Labels::from_pairs(pairs.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+            let expected = Identity { fp128: fp128(&series, key), placement: placement_hash(&series, key) };
+            let mut identifier = Identifier::new(key);
+            proptest::prop_assert_eq!([identifier.identify(&series), identifier.identify(&series)], [expected; 2]);
+        }
     }
 
     const GOLDEN_PLACEMENT: u64 = 13_985_727_273_485_120_607;

@@ -16,6 +16,7 @@ use crate::error::Corruption;
 use crate::record::histogram::{has_layout_of, put_layout, read_hint, read_layout};
 use crate::wire::{Reader, put_bytes, put_varint};
 use model::histogram::FloatHistogram;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The histograms have no fields: stale markers.
@@ -97,19 +98,19 @@ impl HistogramCoder {
         put_bytes(out, &self.bytes);
     }
 
-    /// Appends the `count` histograms that `bytes` hold to `out`.
+    /// Appends the `wanted` histograms to `out`. `bytes` hold `wanted.end` of them.
     ///
     /// # Errors
     /// The bytes are damaged; `out` may hold some of the histograms then.
-    pub(super) fn decode(&mut self, bytes: &[u8], count: usize, out: &mut Vec<Arc<FloatHistogram>>) -> Result<(), Corruption> {
+    pub(super) fn decode(&mut self, bytes: &[u8], wanted: Range<usize>, out: &mut Vec<Arc<FloatHistogram>>) -> Result<(), Corruption> {
         let mut reader = Reader::new(bytes);
-        let (mut left, mut cells) = (count, 0usize);
+        let (mut left, mut cells) = (wanted.end, 0usize);
         while left > 0 {
             let length = reader.varint_u32()? as usize;
             if length == 0 || length > left {
                 return Err(Corruption::new("length of a run of histograms"));
             }
-            cells = cells.saturating_add(self.decode_run(&mut reader, length, out)?);
+            cells = cells.saturating_add(self.decode_run(&mut reader, wanted.start.saturating_sub(wanted.end - left)..length, out)?);
             if cells > PAGE_CELLS_MAX {
                 return Err(Corruption::new("too many buckets in a page"));
             }
@@ -119,13 +120,19 @@ impl HistogramCoder {
     }
 
     /// Gives the number of counts and spans.
-    fn decode_run(&mut self, reader: &mut Reader<'_>, length: usize, out: &mut Vec<Arc<FloatHistogram>>) -> Result<usize, Corruption> {
+    fn decode_run(
+        &mut self,
+        reader: &mut Reader<'_>,
+        wanted: Range<usize>,
+        out: &mut Vec<Arc<FloatHistogram>>,
+    ) -> Result<usize, Corruption> {
+        let length = wanted.end;
         let flags = reader.u8()?;
         let layout = if flags & STALE == 0 { Some(read_layout(reader)?) } else { None };
         let hints = reader.take(if flags & SAME_HINT == 0 { length } else { 1 })?;
         let hint = |at: usize| read_hint(hints.get(at).or(hints.first()).copied().unwrap_or(u8::MAX));
         let Some(layout) = layout else {
-            for at in 0..length {
+            for at in wanted {
                 out.push(Arc::new(FloatHistogram { counter_reset_hint: hint(at)?, ..FloatHistogram::stale() }));
             }
             return Ok(length);
@@ -138,13 +145,16 @@ impl HistogramCoder {
         self.column.clear();
         self.column.reserve(columns(&layout) * length);
         for _ in 0..columns(&layout) {
-            self.floats.decode(reader.bytes()?, length, &mut self.column)?;
+            let column = reader.bytes()?;
+            if !wanted.is_empty() {
+                self.floats.decode(column, length, &mut self.column)?;
+            }
         }
         let first_negative = 3 + layout.positive_buckets.len();
         let values = self.column.as_slice();
         let positive = values.get(3 * length..first_negative * length).unwrap_or_default().chunks_exact(length);
         let negative = values.get(first_negative * length..).unwrap_or_default().chunks_exact(length);
-        for at in 0..length {
+        for at in wanted {
             let bucket = move |column: &[f64]| column.get(at).copied().unwrap_or(0.0);
             let value = move |column: usize| values.get(column * length + at).copied().unwrap_or(0.0);
             out.push(Arc::new(FloatHistogram {

@@ -17,6 +17,7 @@ use crate::record::{Record, Value};
 use crate::wire::{Reader, put_bytes};
 use model::histogram::FloatHistogram;
 use model::{Gist, Timestamp};
+use std::ops::Range;
 use std::sync::Arc;
 
 const HISTOGRAMS: u8 = 8;
@@ -160,6 +161,12 @@ impl PageCoder {
     /// # Errors
     /// The bytes are damaged; `out` may hold values of the page then.
     pub fn decode_values(&mut self, bytes: &[u8], count: usize, out: &mut Decoded) -> Result<PageContent, Corruption> {
+        self.decode_values_of(bytes, 0..count, out)
+    }
+
+    /// As [`Self::decode_values`] for `wanted.end` values, but leaves out the histograms before `wanted.start`.
+    fn decode_values_of(&mut self, bytes: &[u8], wanted: Range<usize>, out: &mut Decoded) -> Result<PageContent, Corruption> {
+        let count = wanted.end;
         let mut content = PageContent { has_histograms: false, has_starts: false };
         let mut rest = bytes;
         if let Some((&STARTS, after)) = bytes.split_first() {
@@ -172,7 +179,7 @@ impl PageCoder {
         match rest.split_first() {
             Some((&HISTOGRAMS, histograms)) => {
                 content.has_histograms = true;
-                self.histograms.decode(histograms, count, &mut out.histograms)?;
+                self.histograms.decode(histograms, wanted, &mut out.histograms)?;
             }
             _ => self.floats.decode(rest, count, &mut out.values)?,
         }
@@ -196,12 +203,23 @@ impl PageCoder {
     /// # Errors
     /// The bytes are damaged; `out` may hold samples of the page then.
     pub fn decode_samples(&mut self, times: &[Timestamp], bytes: &[u8], out: &mut Samples) -> Result<(), Corruption> {
+        self.decode_samples_from(times, 0, bytes, out)
+    }
+
+    /// As [`Self::decode_samples`], but leaves out the histograms before position `first`.
+    pub(crate) fn decode_samples_from(
+        &mut self,
+        times: &[Timestamp],
+        first: usize,
+        bytes: &[u8],
+        out: &mut Samples,
+    ) -> Result<(), Corruption> {
         let mut decoded = std::mem::take(&mut self.decoded);
         decoded.clear();
         // Plain floats go where they belong at once.
         let from = out.values.len();
         std::mem::swap(&mut decoded.values, &mut out.values);
-        let result = self.decode_values(bytes, times.len(), &mut decoded);
+        let result = self.decode_values_of(bytes, first..times.len(), &mut decoded);
         std::mem::swap(&mut decoded.values, &mut out.values);
         if let Ok(content) = &result {
             if content.has_histograms || content.has_starts {
@@ -219,8 +237,8 @@ impl PageCoder {
 fn put_records(content: PageContent, times: &[Timestamp], decoded: &mut Decoded, from: usize, out: &mut Samples) {
     let start_ms = |at: usize| if content.has_starts { decoded.starts.get(at).copied().unwrap_or(0) } else { 0 };
     if content.has_histograms {
-        let histograms = times.iter().zip(decoded.histograms.drain(..)).enumerate();
-        out.records.extend(histograms.map(|(at, (t, h))| Record { timestamp_ms: *t, start_ms: start_ms(at), value: Value::Histogram(h) }));
+        let histograms = times.iter().enumerate().skip(times.len() - decoded.histograms.len()).zip(decoded.histograms.drain(..));
+        out.records.extend(histograms.map(|((at, t), h)| Record { timestamp_ms: *t, start_ms: start_ms(at), value: Value::Histogram(h) }));
     } else {
         let floats = times.iter().zip(out.values.get(from..).unwrap_or_default()).enumerate();
         out.records.extend(floats.map(|(at, (t, v))| Record { timestamp_ms: *t, start_ms: start_ms(at), value: Value::Float(*v) }));

@@ -14,6 +14,7 @@ use crate::record::{Record, Value, histogram};
 use crate::wire::{Reader, put_bytes, put_varint, put_zigzag};
 use model::Timestamp;
 use model::histogram::FloatHistogram;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 const FORMAT: u8 = 1;
@@ -61,8 +62,8 @@ impl State {
         }
     }
 
-    /// Reads a record. The caller tracks the histogram `before` it, which saves counting references.
-    fn read(&mut self, r: &mut Reader<'_>, before: Option<&FloatHistogram>) -> Result<Record, Corruption> {
+    /// Reads the times of a record, and returns its start and its float. Without a float, a histogram follows.
+    fn read(&mut self, r: &mut Reader<'_>) -> Result<(Timestamp, Option<f64>), Corruption> {
         let flags = r.u8()?;
         self.delta = self.delta.wrapping_add(r.zigzag()?);
         self.last_ms = self.last_ms.wrapping_add(self.delta);
@@ -78,12 +79,12 @@ impl State {
         let value = match flags & !START_MASK {
             0 => {
                 self.float_bits ^= r.varint()?.swap_bytes();
-                Value::Float(f64::from_bits(self.float_bits))
+                Some(f64::from_bits(self.float_bits))
             }
-            HISTOGRAM => Value::Histogram(Arc::new(histogram::read(r, before)?)),
+            HISTOGRAM => None,
             _ => return Err(Corruption::new("known flags of a record")),
         };
-        Ok(Record { timestamp_ms: self.last_ms, start_ms, value })
+        Ok((start_ms, value))
     }
 }
 
@@ -170,7 +171,12 @@ impl RecordChunk {
     /// # Errors
     /// The chunk came from damaged bytes.
     pub fn decode(&self, out: &mut Vec<Record>) -> Result<(), Corruption> {
-        decode(&self.stream, self.len(), self.first_ms, out).map(drop)
+        self.decode_after(None, out)
+    }
+
+    /// As [`Self::decode`], without the records up to `after_ms`.
+    pub(crate) fn decode_after(&self, after_ms: Option<Timestamp>, out: &mut Vec<Record>) -> Result<(), Corruption> {
+        decode(&self.stream, self.len(), self.first_ms, after_ms, out).map(drop)
     }
 
     /// Appends everything that [`RecordChunk::read_from`] needs to go on appending.
@@ -193,27 +199,44 @@ impl RecordChunk {
         if count == 0 {
             return Err(Corruption::new("open chunk contradicts itself").into());
         }
-        let state = decode(&stream, usize::from(count), first_ms, &mut Vec::new())?;
+        let state = decode(&stream, usize::from(count), first_ms, None, &mut Vec::new())?;
         Ok(Self { stream, first_ms, count, state })
     }
 }
 
-fn decode(stream: &[u8], count: usize, first_ms: Timestamp, out: &mut Vec<Record>) -> Result<State, Corruption> {
+fn decode(
+    stream: &[u8],
+    count: usize,
+    first_ms: Timestamp,
+    after_ms: Option<Timestamp>,
+    out: &mut Vec<Record>,
+) -> Result<State, Corruption> {
     let mut r = Reader::new(stream);
     let mut state = State { last_ms: first_ms, ..State::default() };
     let mut before = None;
     let mut histogram_at = None;
+    // The last histogram up to `after_ms`. Each one takes over the buffers of the one before.
+    let mut skipped = None;
     out.reserve(count.min(stream.len() / 2));
     for _ in 0..count {
-        let record = state.read(&mut r, histogram_in(out, histogram_at).map(Arc::as_ref))?;
-        if before.is_some_and(|before| before >= record.timestamp_ms) || (before.is_none() && record.timestamp_ms != first_ms) {
+        let (start_ms, float) = state.read(&mut r)?;
+        let timestamp_ms = state.last_ms;
+        if before.replace(timestamp_ms).map_or(timestamp_ms != first_ms, |before| before >= timestamp_ms) {
             return Err(Corruption::new("times of records"));
         }
-        before = Some(record.timestamp_ms);
-        if matches!(record.value, Value::Histogram(_)) {
-            histogram_at = Some(out.len());
+        let is_wanted = Some(timestamp_ms) > after_ms;
+        if let Some(float) = float {
+            out.extend(is_wanted.then_some(Record { timestamp_ms, start_ms, value: Value::Float(float) }));
+            continue;
         }
-        out.push(record);
+        let previous = histogram_in(out, histogram_at).map(|h| Cow::Borrowed(&**h)).or_else(|| skipped.take().map(Cow::Owned));
+        let histogram = histogram::read_after(&mut r, previous)?;
+        if is_wanted {
+            histogram_at = Some(out.len());
+            out.push(Record { timestamp_ms, start_ms, value: Value::Histogram(Arc::new(histogram)) });
+        } else {
+            skipped = Some(histogram);
+        }
     }
     r.end()?;
     state.histogram = histogram_in(out, histogram_at).cloned();

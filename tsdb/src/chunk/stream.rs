@@ -92,9 +92,10 @@ pub(crate) struct Columns<'a> {
     pub(crate) last_value: f64,
 }
 
-/// Rounds up to a size class of the allocator.
+/// Rounds up to a size class of the allocator. Series grow in step, and each class that most of them have passed keeps nearly empty slabs
+/// for the slow ones. So only three of the small classes are used.
 fn capacity_for(bytes: usize) -> usize {
-    bytes.next_multiple_of((bytes.next_power_of_two() / 8).max(16))
+    [16, 48, 112].into_iter().find(|class| bytes <= *class).unwrap_or_else(|| bytes.next_multiple_of(bytes.next_power_of_two() / 8))
 }
 
 impl FloatStream {

@@ -67,6 +67,11 @@ impl HeadChunk {
         }
     }
 
+    /// As [`Self::decode`], but may leave out records up to `after_ms`.
+    pub(crate) fn decode_after(&self, after_ms: Timestamp, out: &mut Samples) -> Result<(), Corruption> {
+        if let Self::Records(chunk) = self { chunk.decode_after(Some(after_ms), &mut out.records) } else { self.decode(out) }
+    }
+
     /// Lets go of what only a further append needs.
     pub(crate) fn finish(&mut self) {
         match self {

@@ -93,7 +93,11 @@ impl SeriesTable {
         page.identities[at] = Identity { fp128, placement, sid, metric };
         let old = page.starts[at] as usize..page.starts[at + 1] as usize;
         let growth = (pairs.len() as u32).wrapping_sub(old.len() as u32);
-        page.pairs.splice(old, pairs.iter().copied());
+        if old.start == page.pairs.len() {
+            page.pairs.extend_from_slice(pairs);
+        } else {
+            page.pairs.splice(old, pairs.iter().copied());
+        }
         page.starts[at + 1..].iter_mut().for_each(|start| *start = start.wrapping_add(growth));
         // Slots are filled in ascending order, so the page is now complete.
         if at == PAGE - 1 && page.pairs.len() < page.pairs.capacity() {

@@ -15,6 +15,7 @@ use crate::error::Corruption;
 use crate::wire::{Reader, put_varint, put_zigzag};
 use model::histogram::{CounterResetHint, FloatHistogram, Span};
 use model::varint::unzigzag;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 const WHOLE: u8 = 4;
@@ -106,6 +107,11 @@ pub fn put(out: &mut Vec<u8>, before: Option<&FloatHistogram>, h: &FloatHistogra
 /// # Errors
 /// The bytes are cut off or contradict themselves.
 pub fn read(r: &mut Reader<'_>, before: Option<&FloatHistogram>) -> Result<FloatHistogram, Corruption> {
+    read_after(r, before.map(Cow::Borrowed))
+}
+
+/// As [`read`]. If `before` is owned, its buffers are reused.
+pub(crate) fn read_after(r: &mut Reader<'_>, before: Option<Cow<'_, FloatHistogram>>) -> Result<FloatHistogram, Corruption> {
     let flags = r.u8()?;
     if flags == STALE {
         return Ok(FloatHistogram::stale());
@@ -113,19 +119,15 @@ pub fn read(r: &mut Reader<'_>, before: Option<&FloatHistogram>) -> Result<Float
     if flags >= STALE {
         return Err(Corruption::new("known histogram flags"));
     }
-    let before = if flags & SAME_LAYOUT == 0 {
-        None
+    let mut h = if flags & SAME_LAYOUT == 0 {
+        read_layout(r)?
     } else {
-        Some(before.filter(|h| !h.is_stale()).ok_or(Corruption::new("histogram before one of the same layout"))?)
-    };
-    let mut h = match before {
-        Some(before) => before.clone(),
-        None => read_layout(r)?,
+        before.filter(|h| !h.is_stale()).ok_or(Corruption::new("histogram before one of the same layout"))?.into_owned()
     };
     h.counter_reset_hint = read_hint(flags & 3)?;
     h.sum = read_float(r, h.sum)?;
     let FloatHistogram { count, zero_count, positive_buckets, negative_buckets, .. } = &mut h;
-    if flags & WHOLE != 0 && before.is_some() {
+    if flags & WHOLE != 0 && flags & SAME_LAYOUT != 0 {
         for counts in [std::slice::from_mut(count), std::slice::from_mut(zero_count), positive_buckets, negative_buckets] {
             add_differences(r, counts)?;
         }
@@ -151,6 +153,12 @@ fn add_differences(r: &mut Reader<'_>, counts: &mut [f64]) -> Result<(), Corrupt
     let are_whole =
         counts.iter().map(|count| count.abs()).fold(true, |all, size| all & (size < ROUNDER) & (size + ROUNDER - ROUNDER == size));
     let mut rest = r.rest();
+    // Most differences take one byte, and this loop has no branches.
+    if let Some((bytes, after)) = rest.split_at_checked(counts.len()).filter(|(bytes, _)| are_whole && bytes.is_ascii()) {
+        counts.iter_mut().zip(bytes).for_each(|(count, byte)| *count += f64::from(i32::from(byte >> 1) ^ -i32::from(byte & 1)));
+        *r = Reader::new(after);
+        return Ok(());
+    }
     for count in counts {
         match rest {
             [low @ ..0x80, after @ ..] if are_whole => {

@@ -165,6 +165,10 @@ proptest! {
         chunk.decode(&mut open).unwrap();
         let expected: Vec<String> = records.iter().map(exactly).collect();
         prop_assert_eq!(&open.iter().map(exactly).collect::<Vec<_>>(), &expected);
+        let skipped = at.index(records.len());
+        open.clear();
+        chunk.decode_after(Some(records[skipped].timestamp_ms), &mut open).unwrap();
+        prop_assert_eq!(&open.iter().map(exactly).collect::<Vec<_>>(), &expected[skipped + 1..]);
         let (first_ms, last_ms) = (records[0].timestamp_ms, records[records.len() - 1].timestamp_ms);
         prop_assert_eq!((chunk.len(), chunk.first_ms(), chunk.last_ms()), (records.len(), first_ms, last_ms));
         let i = at.index(stored.len());

@@ -23,7 +23,7 @@ use std::sync::Arc;
 pub(super) fn restore(store: &ShardStore) -> Result<(Replicated, Head, Index), StoreError> {
     std::thread::scope(|scope| {
         let (replicated, head, index) = Default::default();
-        let mut state = State { replicated, head, index, labels: None, decoders: Decoders::new(scope) };
+        let mut state = State { replicated, head, index, labels: None, decoders: Decoders::new(scope), posting_batches: Vec::new() };
         store.view().pages(|page| {
             read_page(page, &mut state).and_then(|()| state.insert_decoded(Decoders::is_full)).map_err(corrupt(Family::Head, &[]))
         })?;
@@ -42,6 +42,7 @@ struct State<'scope, 'env> {
     /// Set at the first page of series.
     labels: Option<Arc<LabelSource>>,
     decoders: Decoders<'scope, 'env>,
+    posting_batches: Vec<Vec<u32>>,
 }
 
 impl<'scope, 'env> State<'scope, 'env> {
@@ -50,10 +51,8 @@ impl<'scope, 'env> State<'scope, 'env> {
         while is_due(&self.decoders)
             && let Some(page) = self.decoders.take()?
         {
-            page.for_each(|series, line| {
-                self.index.restore_series(series.sid, series.pairs);
-                self.head.restore(series, line);
-            });
+            self.index.restore_series(page.pairs(), &mut self.posting_batches);
+            page.for_each(|series, line| _ = self.head.restore(series, line));
         }
         Ok(())
     }

@@ -38,6 +38,8 @@ pub(super) struct StoredPages {
     coder: PageCoder,
     /// What is asked of runs of samples that no window parts, and the range that is read.
     thinning: Option<(Thinning, TimeRange)>,
+    /// Histograms up to this time are not needed.
+    after_ms: Timestamp,
     /// Series of which that is enough.
     thinned: RoaringBitmap,
     /// Whether values may be left behind if others stand for them.
@@ -80,7 +82,7 @@ impl StoredPages {
     /// For a read of `range` that asks only what `thinning` says of samples that no window parts, if that is given. Where nothing
     /// is deleted in the range, `may_leave`, pages of days that are over need not be copied for it.
     pub(super) fn new(thinning: Option<&Thinning>, range: TimeRange, may_leave: bool) -> Self {
-        Self { thinning: thinning.map(|thinning| (thinning.clone(), range)), may_leave, ..Self::default() }
+        Self { thinning: thinning.map(|thinning| (thinning.clone(), range)), after_ms: range.after_ms, may_leave, ..Self::default() }
     }
 
     fn clear(&mut self) {
@@ -163,7 +165,7 @@ impl StoredPages {
 
     /// Appends the samples of a page.
     fn decode(&mut self, page: usize, out: &mut Samples) -> Result<(), Corruption> {
-        let Self { bytes, pages, columns, times, beyond, coder, .. } = self;
+        let Self { bytes, pages, columns, times, beyond, coder, after_ms, .. } = self;
         let Page { column, values: ref coded, .. } = pages[page];
         let column = &mut columns[column as usize];
         let times = match &column.decoded {
@@ -180,7 +182,7 @@ impl StoredPages {
                 beyond
             }
         };
-        coder.decode_samples(times, &bytes[coded.clone()], out)
+        coder.decode_samples_from(times, times.partition_point(|t| t <= after_ms), &bytes[coded.clone()], out)
     }
 
     /// Appends the values of a page; does nothing and says no if they are no plain floats.
@@ -248,7 +250,7 @@ impl Merger {
         let corrupt = |source| ReadError::Chunk { sid: head.sid, source };
         let runs = &mut self.runs;
         for (chunk, log_index) in head.chunks() {
-            runs.add(log_index, deleted, |samples| chunk.decode(samples)).map_err(corrupt)?;
+            runs.add(log_index, deleted, |samples| chunk.decode_after(range.after_ms, samples)).map_err(corrupt)?;
         }
         if let Some(pending) = &head.out_of_order {
             runs.add(pending.min_index, deleted, |samples| {

@@ -76,20 +76,24 @@ proptest! {
     fn every_bit_comes_back_and_damage_never_panics(series in series(), at: prop::sample::Index, flip in 1u8..) {
         let mut bytes = encoded(&series);
         let mut back = Vec::new();
-        HistogramCoder::default().decode(&bytes, series.len(), &mut back).unwrap();
+        HistogramCoder::default().decode(&bytes, 0..series.len(), &mut back).unwrap();
         prop_assert_eq!(back.len(), series.len());
         for (got, want) in back.iter().zip(&series) {
             prop_assert_eq!(exact(got), exact(want));
         }
+        let first = at.index(series.len() + 1);
+        back.clear();
+        HistogramCoder::default().decode(&bytes, first..series.len(), &mut back).unwrap();
+        prop_assert!(back.iter().map(|h| exact(h)).eq(series[first..].iter().map(|h| exact(h))));
         let i = at.index(bytes.len());
-        prop_assert!(HistogramCoder::default().decode(&bytes[..i], series.len(), &mut Vec::new()).is_err());
+        prop_assert!(HistogramCoder::default().decode(&bytes[..i], 0..series.len(), &mut Vec::new()).is_err());
         bytes[i] ^= flip;
-        let _ = HistogramCoder::default().decode(&bytes, series.len(), &mut Vec::new());
+        let _ = HistogramCoder::default().decode(&bytes, 0..series.len(), &mut Vec::new());
     }
 
     #[test]
     fn any_bytes_decode_or_fail(bytes in vec(any::<u8>(), 0..300), count in 0usize..500) {
-        let _ = HistogramCoder::default().decode(&bytes, count, &mut Vec::new());
+        let _ = HistogramCoder::default().decode(&bytes, 0..count, &mut Vec::new());
     }
 }
 

@@ -11,10 +11,13 @@ use model::labels::METRIC_NAME;
 use std::collections::VecDeque;
 use std::num::NonZero;
 use std::sync::Arc;
-use std::thread::{Builder, Scope, ScopedJoinHandle};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread::{Builder, Scope};
 
 /// One thread inserts all series, and cannot keep up with more than this.
 const THREADS_MAX: usize = 8;
+/// Pages that wait for each thread, so that it never has to sleep. This bounds the channels.
+const PAGES_PER_THREAD: usize = 8;
 
 /// What the hashes of a series are computed from.
 #[derive(Debug)]
@@ -54,6 +57,12 @@ impl DecodedPage {
         Ok(page)
     }
 
+    /// Returns the ID and the pairs of each series.
+    pub(super) fn pairs(&self) -> impl Iterator<Item = (u32, Pairs<'_>)> {
+        let mut start = 0;
+        self.series.iter().map(move |(series, end, _)| (series.sid, Pairs(&self.pairs[std::mem::replace(&mut start, *end)..*end])))
+    }
+
     pub(super) fn for_each(self, mut visit: impl FnMut(Series<'_>, Line)) {
         let mut start = 0;
         for (series, end, line) in self.series {
@@ -63,46 +72,59 @@ impl DecodedPage {
     }
 }
 
-enum Job<'scope> {
-    Running(ScopedJoinHandle<'scope, Result<DecodedPage, Unreadable>>),
-    Done(Result<DecodedPage, Unreadable>),
+type Decoded = Result<DecodedPage, Unreadable>;
+
+struct DecodeJob {
+    records: Vec<u8>,
+    source: Arc<LabelSource>,
+    result: Sender<Decoded>,
 }
 
 /// Decodes pages concurrently and returns them in their order.
 pub(super) struct Decoders<'scope, 'env> {
     scope: &'scope Scope<'scope, 'env>,
-    /// Determined at the first large page.
-    threads: Option<usize>,
-    jobs: VecDeque<Job<'scope>>,
+    /// The threads start at the first large page, and end when this is dropped.
+    threads: Option<Vec<Sender<DecodeJob>>>,
+    started: usize,
+    results: VecDeque<Receiver<Decoded>>,
 }
 
 impl<'scope, 'env> Decoders<'scope, 'env> {
     pub(super) fn new(scope: &'scope Scope<'scope, 'env>) -> Self {
-        Self { scope, threads: None, jobs: VecDeque::new() }
+        Self { scope, threads: None, started: 0, results: VecDeque::new() }
     }
 
     /// Starts to decode a page. Small pages are decoded on this thread, and so are all pages if no thread can be started.
     pub(super) fn start(&mut self, records: &[u8], source: &Arc<LabelSource>) {
+        let (result, receiver) = channel();
+        self.results.push_back(receiver);
+        self.started += 1;
         let is_large = records.len() >= PAGE_BYTES / 2 && !model::threads::are_inline();
-        let cores = || std::thread::available_parallelism().map_or(1, NonZero::get).min(THREADS_MAX);
-        let thread = (is_large && *self.threads.get_or_insert_with(cores) > 1).then(|| {
-            let (records, source) = (records.to_vec(), Arc::clone(source));
-            Builder::new().name("restore".into()).spawn_scoped(self.scope, move || DecodedPage::read(&records, &source))
-        });
-        self.jobs.push_back(thread.and_then(Result::ok).map_or_else(|| Job::Done(DecodedPage::read(records, source)), Job::Running));
+        let threads = if is_large { self.threads.get_or_insert_with(|| spawn_decoders(self.scope)).as_slice() } else { &[] };
+        // The receiver is dropped only after an error.
+        match threads.get(self.started % threads.len().max(1)) {
+            Some(thread) => _ = thread.send(DecodeJob { records: records.to_vec(), source: Arc::clone(source), result }),
+            None => _ = result.send(DecodedPage::read(records, source)),
+        }
     }
 
     /// Whether a page must be taken before another is started.
     pub(super) fn is_full(&self) -> bool {
-        self.jobs.len() > self.threads.unwrap_or(0)
+        self.results.len() > self.threads.as_ref().map_or(0, Vec::len) * PAGES_PER_THREAD
     }
 
     /// Waits for the oldest page.
     pub(super) fn take(&mut self) -> Result<Option<DecodedPage>, Unreadable> {
-        let finish = |job| match job {
-            Job::Running(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
-            Job::Done(page) => page,
-        };
-        self.jobs.pop_front().map(finish).transpose()
+        self.results.pop_front().map(|result| result.recv().expect("a decoder answers unless it has panicked")).transpose()
     }
+}
+
+/// Leaves one core to the thread that inserts the series.
+fn spawn_decoders<'scope>(scope: &'scope Scope<'scope, '_>) -> Vec<Sender<DecodeJob>> {
+    let spawn = |_| {
+        let (sender, jobs) = channel::<DecodeJob>();
+        let decode = move || jobs.into_iter().for_each(|job| _ = job.result.send(DecodedPage::read(&job.records, &job.source)));
+        Builder::new().name("restore".into()).spawn_scoped(scope, decode).ok().map(|_| sender)
+    };
+    (1..std::thread::available_parallelism().map_or(1, NonZero::get).min(THREADS_MAX)).filter_map(spawn).collect()
 }
