@@ -3,7 +3,7 @@
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use base::config::{ALLOCATOR_VARIABLE, is_allocator_told};
+use base::config::{ALLOCATOR_VARIABLE, Machine, is_allocator_told};
 use tikv_jemalloc_ctl::{Access, AsName};
 
 #[global_allocator]
@@ -13,6 +13,8 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 const THREAD_CACHED_BYTES_MAX: usize = 4096;
 /// The heap profile records one stack for every 2 to the power of this many allocated bytes.
 const HEAP_SAMPLE_BYTES_LOG2: u32 = 21;
+/// A smaller node cannot afford that each arena keeps the memory of a large request for [`DECAY_MS`].
+const ONE_ARENA_BELOW_BYTES: u64 = 2 << 30;
 /// How long freed memory stays with the process.
 const DECAY_MS: isize = 1000;
 
@@ -24,7 +26,7 @@ pub(crate) fn restart_with_options() -> std::io::Result<()> {
         return Ok(());
     }
     // One arena per processor instead of four, because free memory in one arena cannot serve another.
-    let arenas = base::compute::cores().max(2);
+    let arenas = if Machine::read().memory_bytes < ONE_ARENA_BELOW_BYTES { 1 } else { base::compute::cores().max(2) };
     // Without `cache_oblivious`, a large block gets no extra page.
     let options = format!(
         "narenas:{arenas},tcache_max:{THREAD_CACHED_BYTES_MAX},cache_oblivious:false,prof:true,lg_prof_sample:{HEAP_SAMPLE_BYTES_LOG2}"
