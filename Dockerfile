@@ -1,5 +1,5 @@
 # Two ways to an image:
-#   docker build -t flotilla:0.4.0 .    compiles in a container; needs BuildKit
+#   docker build -t flotilla:0.5.0 .    compiles in a container; needs BuildKit
 #   make image                          copies a binary that make has built (the stage `prebuilt`), if the host's C library allows it
 # Add `--target prometheus` or IMAGE_TARGET=prometheus for the image that takes the place of Prometheus's; both need BuildKit.
 # Both images must be of the same Debian release, because the binary needs the C library that it was linked with, or a newer one.

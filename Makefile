@@ -31,7 +31,7 @@ HTTP_PORT ?= 9480
 DATA ?= data
 PROMETHEUS_CONFIG ?= $(DATA)/prometheus.yml
 UP_FLAGS ?= --log.level=warn
-IMAGE ?= flotilla:0.4.0
+IMAGE ?= flotilla:0.5.0
 PEERS := $(CARGO_TARGET_DIR)/peers
 BENCH_FLAGS ?= --instances 20 --hours 2
 COMPARE_FLAGS ?= --instances 20 --hours 2

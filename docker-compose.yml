@@ -3,7 +3,7 @@
 # Nodes: http://localhost:9480, :9482, :9484. Agent: http://localhost:9090. Grafana: http://localhost:3000. Mail: http://localhost:8025
 # Dashboards: http://localhost:9480/ui/dashboards
 x-node: &node
-  image: flotilla:0.4.0
+  image: flotilla:0.5.0
   pull_policy: never
   command: ["serve"]
   restart: unless-stopped
@@ -46,7 +46,7 @@ x-agent: &agent
 
 # Loads a file into a workspace and exits. `docker compose up` runs it again.
 x-loader: &loader
-  image: flotilla:0.4.0
+  image: flotilla:0.5.0
   pull_policy: never
   restart: on-failure:5
   healthcheck:

@@ -1,6 +1,6 @@
 # This workflow has not run on GitHub yet. `make lint` checks it with actionlint.
 #
-# Runs every part of the deep run in .config/tiers.toml on the optimized binary.
+# Runs every part of the deep run in .config/tiers.toml on the optimized binary, and checks the dependencies for advisories.
 name: Deep run
 
 on:
@@ -20,6 +20,19 @@ defaults:
     shell: bash
 
 jobs:
+  advisories:
+    name: Security advisories
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    container:
+      image: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: scripts/packages python3-venv
+      - run: scripts/lint-release advisories
+
   build:
     name: Optimized binary
     runs-on: ubuntu-24.04
