@@ -29,9 +29,9 @@ pub fn hunt(many: &Many, only: &[String], out: &mut dyn Write) -> io::Result<Vec
     writeln!(out, "| bug | what is wrong | seed | processor time | rule that was broken |\n|---|---|---|---|---|")?;
     let mut hunts = Vec::new();
     let is_wanted = |name: &str| only.is_empty() || only.iter().any(|wanted| wanted == name);
-    for (name, level, about) in BUGS.iter().filter(|(name, level, _)| {
-        !matches!(level, Level::Histories | Level::ColdDays | Level::Forwarding | Level::Processes) && is_wanted(name)
-    }) {
+    for (name, level, about) in
+        BUGS.iter().filter(|(name, level, _)| !matches!(level, Level::Test(_) | Level::Processes) && is_wanted(name))
+    {
         let mut arguments = many.arguments.clone();
         arguments.extend((*level != Level::Groups).then(|| "--nodes".to_owned()));
         arguments.extend((*level == Level::Alerts).then(|| "--alerts".to_owned()));

@@ -19,18 +19,14 @@ pub enum Level {
     Scrapes,
     /// Whole nodes with a cold store.
     Cold,
-    /// No simulation: the random histories of shard maps among the tests of `node`.
-    Histories,
-    /// No simulation: the model test of cold days in `tsdb`.
-    ColdDays,
-    /// No simulation: the model test of forwarding in `tsdb`.
-    Forwarding,
+    /// The unit test or scenario whose name has this text.
+    Test(&'static str),
     /// No simulation: real processes under `jepsen`.
     Processes,
 }
 
 macro_rules! bugs {
-    ($($(#[$doc:meta])+ $name:ident = $text:literal, $level:ident, $about:literal;)+) => {
+    ($($(#[$doc:meta])+ $name:ident = $text:literal, $level:ident $(($test:literal))?, $about:literal;)+) => {
         /// A bug.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Bug {
@@ -38,7 +34,7 @@ macro_rules! bugs {
         }
 
         /// Every bug: its name, what runs it, and what is wrong with it.
-        pub const BUGS: &[(&str, Level, &str)] = &[$(($text, Level::$level, $about),)+];
+        pub const BUGS: &[(&str, Level, &str)] = &[$(($text, Level::$level $(($test))?, $about),)+];
 
         #[cfg(feature = "planted-bugs")]
         impl Bug {
@@ -105,15 +101,18 @@ bugs! {
     /// See [`BUGS`].
     CheckpointDropsSeries = "checkpoint-drops-series", Nodes, "a checkpoint does not hold every eighth series";
     /// See [`BUGS`].
-    RowsBeyondFence = "rows-beyond-fence", Histories, "a shard takes rows that its map puts elsewhere, its fence among it";
+    RowsBeyondFence = "rows-beyond-fence", Test("c8_whatever_the_views"),
+        "a shard takes rows that its map puts elsewhere, its fence among it";
     /// See [`BUGS`].
-    SeriesNotRechecked = "series-not-rechecked", Histories, "a shard judges series that it accepted once by the map of that time";
+    SeriesNotRechecked = "series-not-rechecked", Test("c8_whatever_the_views"),
+        "a shard judges series that it accepted once by the map of that time";
     /// See [`BUGS`].
     StaleMapAsDone = "stale-map-as-done", Nodes, "a router takes a shard's word that rows belong elsewhere for its last";
     /// See [`BUGS`].
     RouterKeepsMap = "router-keeps-map", Nodes, "a node routes on by the shard map that it saw first";
     /// See [`BUGS`].
-    ReaderKeepsMap = "reader-keeps-map", Histories, "a shard answers queries by an older map than its own";
+    ReaderKeepsMap = "reader-keeps-map", Test("c8_whatever_the_views"),
+        "a shard answers queries by an older map than its own";
     /// See [`BUGS`].
     DeletesNotInCheckpoint = "deletes-not-in-checkpoint", Nodes, "a checkpoint does not hold the deletes";
     /// See [`BUGS`].
@@ -125,23 +124,32 @@ bugs! {
     /// See [`BUGS`].
     FinishUnconfirmed = "finish-unconfirmed", Nodes, "a deposed leader finishes a replica move, and nothing completes the joint membership";
     /// See [`BUGS`].
-    FenceNotJudged = "fence-not-judged", Histories, "a shard takes a fence although it holds samples beyond it that would move";
+    FenceNotJudged = "fence-not-judged", Test("c8_whatever_the_views"),
+        "a shard takes a fence although it holds samples beyond it that would move";
     /// See [`BUGS`].
-    DecidedTwice = "decided-twice", Histories, "a generation that was decided is aborted afterwards";
+    DecidedTwice = "decided-twice", Test("c8_whatever_the_views"),
+        "a generation that was decided is aborted afterwards";
     /// See [`BUGS`].
-    BatchRingDropped = "batch-ring-dropped", Histories, "a part that comes again is judged again";
+    BatchRingDropped = "batch-ring-dropped", Test("c8_whatever_the_views"),
+        "a part that comes again is judged again";
     /// See [`BUGS`].
-    StaleVerdictKept = "stale-verdict-kept", Histories, "a verdict that the shard's map was newer is given again after the map has changed";
+    StaleVerdictKept = "stale-verdict-kept", Test("c8_whatever_the_views"),
+        "a verdict that the shard's map was newer is given again after the map has changed";
     /// See [`BUGS`].
-    ColdVersionUnchecked = "cold-version-unchecked", ColdDays, "a day becomes cold although it has changed since its upload began";
+    ColdVersionUnchecked = "cold-version-unchecked", Test("c1_replicas_with_cold_days_answer_as"),
+        "a day becomes cold although it has changed since its upload began";
     /// See [`BUGS`].
-    ColdDeleteForgotten = "cold-delete-forgotten", ColdDays, "a delete is dropped while the object of a cold day still has its samples";
+    ColdDeleteForgotten = "cold-delete-forgotten", Test("c1_replicas_with_cold_days_answer_as"),
+        "a delete is dropped while the object of a cold day still has its samples";
     /// See [`BUGS`].
-    ColdDayRewritten = "cold-day-rewritten", ColdDays, "a cold day is rewritten from its local parts, which empties its index";
+    ColdDayRewritten = "cold-day-rewritten", Test("c1_replicas_with_cold_days_answer_as"),
+        "a cold day is rewritten from its local parts, which empties its index";
     /// See [`BUGS`].
-    ThawEndsEarly = "thaw-ends-early", ColdDays, "a thaw ends although some of its pages were not applied";
+    ThawEndsEarly = "thaw-ends-early", Test("c1_replicas_with_cold_days_answer_as"),
+        "a thaw ends although some of its pages were not applied";
     /// See [`BUGS`].
-    RoundTakesLateSamples = "round-takes-late-samples", Forwarding, "a round of forwarding sends samples that arrived after it began";
+    RoundTakesLateSamples = "round-takes-late-samples", Test("c18_each_sample_is_in_one_round"),
+        "a round of forwarding sends samples that arrived after it began";
     /// See [`BUGS`].
     MissedSlotsSkipped = "missed-slots-skipped", Alerts, "a new leader does not evaluate the slots that were missed";
     /// See [`BUGS`].
@@ -168,6 +176,33 @@ bugs! {
     BackupKeepsStaleDay = "backup-keeps-stale-day", Processes, "a backup reuses the object of a day that has changed since";
     /// See [`BUGS`].
     RestoreSkipsSegment = "restore-skips-segment", Processes, "a restore leaves out a segment and reports success";
+    /// See [`BUGS`].
+    BacklogNotAwaited = "backlog-not-awaited", Test("generated_outages_of_one_node"),
+        "rules do not wait for the backlog of an outage";
+    /// See [`BUGS`].
+    WaitTooLong = "wait-too-long", Test("a_sender_that_dies_in_an_outage_pages"),
+        "rules wait ten minutes for a series that is silent after an outage";
+    /// See [`BUGS`].
+    LongJumpAsShort = "long-jump-as-short", Test("c5_every_probation_ends"),
+        "a jump of any length is accepted after an hour";
+    /// See [`BUGS`].
+    BorrowingUnbounded = "borrowing-unbounded", Test("c9_rules_within_the_rate"),
+        "rules borrow from a rate without a limit";
+    /// See [`BUGS`].
+    OutageAsSilence = "outage-as-silence", Test("c10_outages_depose_no_replica"),
+        "an outage of a shard counts as the silence of the elected replica";
+    /// See [`BUGS`].
+    BacklogInterleaves = "backlog-interleaves", Test("c10_backlogs_fill_every_failover"),
+        "the backlog of a deposed replica is not compared with its neighbors";
+    /// See [`BUGS`].
+    PendingDeleteRewritten = "pending-delete-rewritten", Test("c14_an_undo_brings_back_exactly"),
+        "a rewrite carries out a delete that can still be undone";
+    /// See [`BUGS`].
+    ShortestQueueRefused = "shortest-queue-refused", Test("c16_a_backlog_of_any_shape"),
+        "a full queue for write memory refuses the smallest sender";
+    /// See [`BUGS`].
+    OtherPoolsIgnored = "other-pools-ignored", Test("a_leader_counts_all_groups"),
+        "a leader admits alerts by its own pool alone";
 }
 
 /// Whether this bug is planted.

@@ -19,6 +19,7 @@ use futures::future::BoxFuture;
 use meta::quotas::Quotas;
 use meta::state::{ShardRecord, WorkspaceRecord};
 use model::bucket::{Bucket, Rate};
+use model::planted::{self, Bug};
 use model::{ShardId, StoreId};
 use parking_lot::Mutex;
 use proto::node::{LeaseReply, LeaseRequest};
@@ -202,7 +203,7 @@ impl Lease {
         let own_rate = if self.alone.is_some() { rate.share(self.part.unwrap_or(1.0)) } else { rate };
         let known = self.known.map_or(0.0, |(level, at)| level + now.saturating_sub(at).as_secs_f64() * rate.per_second);
         let level = self.alone.map_or(known + self.tokens, |(mut bucket, _)| bucket.level(own_rate, now));
-        if level - wanted.min(own_rate.burst) < -own_rate.burst {
+        if level - wanted.min(own_rate.burst) < -own_rate.burst && !planted::is(Bug::BorrowingUnbounded) {
             return false;
         }
         match &mut self.alone {

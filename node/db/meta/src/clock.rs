@@ -4,6 +4,7 @@
 //! *safe time*, which does not follow a large jump and advances only while the cluster runs. Everything that deletes by age uses it.
 
 use model::Timestamp;
+use model::planted::{self, Bug};
 use serde::{Deserialize, Serialize};
 
 /// A larger change of cluster time is a jump. Data can expire this much too early.
@@ -52,7 +53,10 @@ impl ClockState {
 
     /// How much longer the cluster must run before the provisional jump counts as confirmed.
     #[must_use]
-    pub const fn probation_left_ms(self) -> i64 {
+    pub fn probation_left_ms(self) -> i64 {
+        if planted::is(Bug::LongJumpAsShort) {
+            return JUMP_MS.saturating_sub(self.running_ms);
+        }
         let is_short = 0 < self.jump_ms() && self.jump_ms() <= SHORT_JUMP_MS_MAX;
         (if is_short { self.jump_ms() / SHORT_JUMP_DIVISOR } else { PROBATION_MS }).saturating_sub(self.running_ms)
     }

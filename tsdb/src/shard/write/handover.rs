@@ -10,6 +10,7 @@ use crate::shard::apply::Fault;
 use crate::shard::judge::Newest;
 use crate::state::{Replicated, SeriesGap};
 use model::Timestamp;
+use model::planted::{self, Bug};
 use std::sync::Arc;
 
 /// A series that the successor creates this long after a failover has no backlog: it is longer than the usual scrape intervals.
@@ -61,7 +62,7 @@ impl Writer<'_> {
         let Some((handover, gap)) = found.filter(|_| !self.is_near_other_shard(state, sender, offer.placement, t)) else {
             return Ok(false);
         };
-        if let Some(gap) = gap {
+        if let Some(gap) = gap.filter(|_| !planted::is(Bug::BacklogInterleaves)) {
             let last = self.stored_near(state, sender, offer, gap.after_ms)?;
             let next = self.stored_near(state, sender, offer, gap.before_ms)?;
             let next = next.and_then(|(timestamp_ms, content)| Some(OfferedSample { timestamp_ms, content: content? }));

@@ -9,6 +9,7 @@ use crate::entry::Twin;
 use crate::error::Corruption;
 use crate::wire::{Reader, put_bytes, put_varint, put_zigzag};
 use model::Timestamp;
+use model::planted::{self, Bug};
 
 /// The interval of entries while an elected replica is overdue. An outage counts as this much silence, so repeated ones end the wait too.
 const TICK_MS: i64 = 2000;
@@ -79,7 +80,7 @@ impl Elections {
 
     /// Extends the failover timeouts for which a step of entry time is an outage.
     pub(crate) fn excuse_outage(&mut self, from_ms: Timestamp, to_ms: Timestamp) {
-        if to_ms.saturating_sub(from_ms) <= STEP_MS_MAX {
+        if to_ms.saturating_sub(from_ms) <= STEP_MS_MAX || planted::is(Bug::OutageAsSilence) {
             return;
         }
         for followed in self.clusters.values_mut() {

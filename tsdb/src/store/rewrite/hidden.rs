@@ -6,6 +6,7 @@ use crate::error::Corruption;
 use crate::runs::Runs;
 use crate::state::Deleted;
 use model::Timestamp;
+use model::planted::{self, Bug};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The samples of one series, by the log index that their pages get. A sample stays before the first unsettled delete that covers it.
@@ -36,6 +37,7 @@ impl RunsByIndex {
         let Self { runs, page } = self;
         let log_index = cursor.log_index();
         let SeriesDeletes { settled, unsettled, durable } = deletes;
+        let settled = if planted::is(Bug::PendingDeleteRewritten) && !unsettled.is_empty() { unsettled } else { settled };
         if unsettled.is_empty() {
             return runs.entry(*durable).or_default().add(log_index, settled, |samples| cursor.decode(coder, samples));
         }

@@ -1,6 +1,7 @@
 //! The state of a pool, and its decisions: which claim goes next, and which is refused.
 
 use super::{Account, Traffic};
+use model::planted::{self, Bug};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -249,6 +250,8 @@ impl Ledger {
     fn trim_queues(&mut self) {
         while self.queues.values().map(|queue| queue.bytes).sum::<usize>() > self.size_bytes.max(QUEUE_BYTES_MIN) {
             let longest = self.queues.values().max_by_key(|queue| (queue.bytes, queue.ids.last().copied()));
+            let longest =
+                if planted::is(Bug::ShortestQueueRefused) { self.queues.values().min_by_key(|queue| queue.bytes) } else { longest };
             let Some(id) = longest.and_then(|queue| queue.ids.last().copied()) else { return };
             self.give_up(id);
         }

@@ -424,9 +424,6 @@ impl World {
     }
 }
 
-#[cfg(feature = "planted-bugs")]
-mod planted;
-
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
 

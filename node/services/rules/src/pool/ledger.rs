@@ -2,6 +2,7 @@
 
 use super::usage::{Fill, Usage};
 use alerting::rules::AlertLoad;
+use model::planted::{self, Bug};
 use model::{ShardId, StoreId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -110,7 +111,11 @@ impl Ledger {
             let applied: Usage = groups.iter().map(|(id, reported)| *self.groups.get(id).unwrap_or(reported)).sum();
             Fill { pool_bytes: report.pool_bytes, used: applied + self.led() + led_elsewhere }
         };
-        let others = self.reports.iter().filter(|(store, _)| has_replica(**store)).map(|(_, report)| of_other(report));
+        let others = self
+            .reports
+            .iter()
+            .filter(|(store, _)| has_replica(**store) && !planted::is(Bug::OtherPoolsIgnored))
+            .map(|(_, report)| of_other(report));
         others.chain([Fill { pool_bytes, used: self.own_usage() + led_elsewhere }]).collect()
     }
 

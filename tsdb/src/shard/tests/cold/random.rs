@@ -292,27 +292,4 @@ fn c14_tombstones_are_cleaned_after_a_view_has_kept_a_forgotten_series() {
     story.world.check();
 }
 
-#[cfg(feature = "planted-bugs")]
-#[test]
-fn the_model_test_finds_every_bug_that_is_planted_for_it() {
-    use model::planted::{BUGS, Level, VARIABLE};
-    let fails = |test: &str, bug: &str, seed: u32| {
-        let output = std::process::Command::new(std::env::current_exe().unwrap())
-            .arg(test)
-            .envs([(VARIABLE, bug), ("PROPTEST_MAX_SHRINK_ITERS", "0"), ("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1")])
-            .env("PROPTEST_RNG_SEED", seed.to_string())
-            .output()
-            .unwrap();
-        let text = String::from_utf8_lossy(&output.stdout);
-        assert!(text.contains(if output.status.success() { "1 passed" } else { "1 failed" }), "{text}");
-        !output.status.success()
-    };
-    for (of, test) in [(Level::ColdDays, "c1_replicas_with_cold_days_answer_as"), (Level::Forwarding, "c18_each_sample_is_in_one_round")] {
-        assert!(!fails(test, "none", 1));
-        for (name, ..) in BUGS.iter().filter(|(_, level, _)| *level == of) {
-            assert!((1..=20).any(|seed| fails(test, name, seed)), "{name} is not found");
-        }
-    }
-}
-
 type SeriesSamples = BTreeMap<String, Vec<(i64, u64)>>;

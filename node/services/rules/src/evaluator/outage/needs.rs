@@ -8,6 +8,7 @@ use super::{Outage, SILENCE_MS_MAX};
 use crate::evaluator::slots::Schedule;
 use crate::evaluator::state::Cursor;
 use model::Timestamp;
+use model::planted::{self, Bug};
 use std::sync::Arc;
 
 /// Alertmanager keeps the alerts of a Prometheus that has stopped for at least this long.
@@ -47,7 +48,7 @@ impl Need {
         let end_ms = self.window(cursor.next_ms).end_ms;
         let needed = end_ms.min(passed_ms - PASSED_MS)..=end_ms;
         let is_ahead = |(from_ms, outage_end_ms): (&Timestamp, &Timestamp)| *from_ms > passed_ms || cursor.evaluated_ms <= *outage_end_ms;
-        self.coverage(scope).is_some_and(|coverage| coverage.awaited.range(needed).any(is_ahead))
+        !planted::is(Bug::BacklogNotAwaited) && self.coverage(scope).is_some_and(|coverage| coverage.awaited.range(needed).any(is_ahead))
     }
 
     /// Whether the newest due sample of a series is missing.

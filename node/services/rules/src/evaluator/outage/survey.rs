@@ -7,6 +7,7 @@ use super::backlog::{Backlog, LATENCY_MS, Lag, STALL_MS, Shortfall};
 use super::scope::TargetScope;
 use super::{BacklogTimes, Outage, SILENCE_MS_MAX, WAIT_MS_MAX};
 use model::Timestamp;
+use model::planted::{self, Bug};
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 
@@ -230,7 +231,7 @@ impl SurveyBuilder {
         let (earlier, missed) = self.outages.split_at(self.outages.partition_point(|outage| outage.end_ms < overdue_ms));
         match missed.first().filter(|outage| overdue_ms >= outage.start_ms - self.offset_ms - PUNCTUAL_MS) {
             Some(outage) => {
-                let shortfall = after(outage, SILENCE_MS_MAX);
+                let shortfall = after(outage, if planted::is(Bug::WaitTooLong) { WAIT_MS_MAX } else { SILENCE_MS_MAX });
                 // A backlog had begun to arrive when the next outage began, even if no read has seen it shrink.
                 let interruption = missed.get(1).filter(|next| shortfall.has_resumed && next.start_ms <= outage.end_ms + STALL_MS);
                 let resumed_ms = interruption.map_or(Timestamp::MIN, |next| next.end_ms + STALL_MS);
