@@ -6,7 +6,7 @@
 //! | [`material`] | certificates, keys and authorities, from files to what rustls takes |
 //! | [`pem`] | reading PEM files |
 //! | [`validity`] | validity periods, and faults that peers would reject |
-//! | [`trust`] | verifying a server by a CA file |
+//! | [`trust`] | verifying chains, and a server by a CA file |
 //! | [`web_file`], `clients` | the `tls_server_config` of Prometheus, and its checks of clients |
 //! | [`watched`] | the same files again when they change |
 //! | [`accept`] | the server's side of a handshake, bounded in time and number |

@@ -1,6 +1,7 @@
 //! Why a connection failed.
 
 use crate::policy::Denial;
+use base::tls::trust::RestrictedCertificate;
 use rustls::{AlertDescription, CertificateError};
 use std::io;
 
@@ -114,6 +115,7 @@ fn describe(error: &rustls::Error) -> String {
         E::InvalidCertificate(CertificateError::NotValidForNameContext { .. } | CertificateError::NotValidForName) => {
             return "the certificate is not valid for the server name".to_owned();
         }
+        E::InvalidCertificate(CertificateError::Other(other)) if other.0.is::<RestrictedCertificate>() => return other.to_string(),
         E::AlertReceived(
             AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion | AlertDescription::InsufficientSecurity,
         )

@@ -20,7 +20,8 @@ from .case import Case, respond
 
 KEYS = ["SECP256R1", "SECP384R1", "SECP521R1", "ed25519", "rsa2048", "rsa1024"]
 PRIVATE_OID = x509.ObjectIdentifier("1.3.6.1.4.1.32473.1")
-# All of them are marked as critical.
+OTHER_OID = x509.ObjectIdentifier("1.3.6.1.4.1.32473.2")
+# A certificate can have several, which "+" joins. Each is marked as critical, unless its name ends in "?".
 EXTENSIONS = {
     "none": None,
     "ca": x509.BasicConstraints(True, 0),
@@ -30,6 +31,9 @@ EXTENSIONS = {
     "any": x509.ExtendedKeyUsage([Usage.ANY_EXTENDED_KEY_USAGE]),
     "signing": x509.KeyUsage(True, *[False] * 8),
     "policy": x509.CertificatePolicies([x509.PolicyInformation(PRIVATE_OID, None)]),
+    "other-policy": x509.CertificatePolicies([x509.PolicyInformation(OTHER_OID, None)]),
+    "any-policy": x509.CertificatePolicies([x509.PolicyInformation(x509.ObjectIdentifier("2.5.29.32.0"), None)]),
+    "explicit": x509.PolicyConstraints(0, None),
     "inhibit": x509.InhibitAnyPolicy(0),
     "unknown": x509.UnrecognizedExtension(PRIVATE_OID, b"\x05\0"),
     "permitted": x509.NameConstraints([x509.DNSName("test")], None),
@@ -71,6 +75,14 @@ def key_of(holder: str, server: dict[str, str]) -> Any:
     return private_key({"leaf": server["key"], "issuer": server["issuer_key"]}.get(holder, KEYS[0]), holder)
 
 
+def extensions_of(holder: str, server: dict[str, str]) -> list[x509.Extension[Any]]:
+    names = server.get(holder, "none").split("+")
+    chosen = [(EXTENSIONS[name.rstrip("?")], not name.endswith("?")) for name in names]
+    if holder != "leaf" and not any(isinstance(value, x509.BasicConstraints) for value, _ in chosen):
+        chosen.append((x509.BasicConstraints(True, None), True))
+    return [x509.Extension(value.oid, is_critical, value) for value, is_critical in chosen if value is not None]
+
+
 def certificate(holder: str, signer: str, server: dict[str, str]) -> str:
     now = datetime.now(UTC)
     builder = x509.CertificateBuilder(
@@ -78,13 +90,9 @@ def certificate(holder: str, signer: str, server: dict[str, str]) -> str:
         subject_name=x509.Name.from_rfc4514_string(f"CN={holder}"),
         public_key=key_of(holder, server).public_key(),
         serial_number=1,
+        extensions=extensions_of(holder, server),
     )
     builder = builder.not_valid_before(now - timedelta(2)).not_valid_after(now + timedelta(-1 if server["expired"] == holder else 1))
-    extension = EXTENSIONS[server.get(holder, "none")]
-    if extension is not None:
-        builder = builder.add_extension(extension, True)
-    if holder != "leaf" and not isinstance(extension, x509.BasicConstraints):
-        builder = builder.add_extension(x509.BasicConstraints(True, None), True)
     if holder == "leaf" and (name := server["name"].split("/")[0]):
         alternative = x509.IPAddress(ipaddress.ip_address(name)) if name[0].isdigit() else x509.DNSName(name)
         builder = builder.add_extension(x509.SubjectAlternativeName([alternative]), False)
@@ -118,6 +126,24 @@ def case(changes: dict[str, str], folder: Path) -> Case:
     return Case(f"tls {name}", respond(), job, context, must_be_up=changes in [{}, {"hash": "SHA512"}])
 
 
+def masked_chains(random: Random) -> list[dict[str, str]]:
+    """Extensions that Flotilla hides from its TLS library, beside those that restrict the same or another certificate."""
+    hidden = ["ca", "any", "policy", "inhibit", "explicit", "explicit?"]
+    restrictions = [name + mark for name in EXTENSIONS if name != "none" for mark in ["", "?"]]
+    chains = []
+    for _ in range(150):
+        chosen = [random.choice(hidden), *random.choices(hidden + restrictions, k=random.randint(1, 3))]
+        holders: dict[str, list[str]] = {}
+        for name in chosen:
+            holders.setdefault(random.choice(["leaf", "issuer", "root"]), []).append(name)
+        trusted = {"trusted": random.choice(["issuer", "leaf"])} if random.random() < 0.2 else {}
+        chains.append({holder: "+".join(names) for holder, names in holders.items()} | trusted)
+    policies = ["none", "policy", "other-policy", "any-policy"]
+    for leaf, issuer, constraint in itertools.product(policies, policies[:2] + policies[3:], ["explicit?", "explicit+inhibit"]):
+        chains.append({"leaf": leaf, "issuer": f"{issuer}+{constraint}"})
+    return chains
+
+
 def cases(random: Random, folder: Path) -> Iterator[Case]:
     singles = [{name: value} for name, choices in PROPERTIES.items() for value in choices[1:]]
     pairs = [random.choice(singles) | random.choice(singles) for _ in range(30)]
@@ -128,4 +154,4 @@ def cases(random: Random, folder: Path) -> Iterator[Case]:
     tolerated = [{"leaf": "ca"}, {"issuer": "any"}, {"name": "*.test/a.test"}, {"hash": "SHA512"}]
     faults = [{"forged": "leaf"}, {"forged": "issuer"}, {"expired": "leaf"}, {"root": "excluded"}, {"trusted": "other"}]
     pairs += [first | second for first, second in itertools.product(tolerated, faults)]
-    return (case(changes, folder) for changes in [{}, *singles, *pairs])
+    return (case(changes, folder) for changes in [{}, *singles, *pairs, *masked_chains(random)])

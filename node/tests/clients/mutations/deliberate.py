@@ -33,7 +33,6 @@ DIFFERENCES = [
     Difference("tolerated exemplars", r"^openmetrics .* # \{[^}]*\\x00", prometheus="expected label value"),
     # Only the counter, whose type is encoded as 1800, has an exemplar.
     Difference("tolerated exemplars", "^protobuf [0-9a-f]{18}1800", prometheus="proto: (LabelPair|Exemplar)"),
-    Difference("trusted CAs", "^tls (?!.*forged).*(root=(ca|not-ca|client|unknown)|expired=root|(root|issuer)=sign)", prometheus="x509"),
     # Prometheus 3.14 does not have this check of version 3.5.
     Difference("older reference", "^protobuf ", prometheus="not a suffix"),
 ]

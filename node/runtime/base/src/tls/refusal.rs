@@ -1,6 +1,7 @@
 //! Why there is no connection, as it is counted.
 
 use super::identity::IdentityError;
+use super::trust::RestrictedCertificate;
 use rustls::{CertificateError, Error, PeerIncompatible};
 use std::io;
 
@@ -92,6 +93,7 @@ impl Reason {
             | CertificateError::NotValidYetContext { .. } => Self::Expired,
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => Self::Identity,
             CertificateError::Other(other) if other.0.is::<IdentityError>() => Self::Identity,
+            CertificateError::Other(other) if other.0.downcast_ref().is_some_and(RestrictedCertificate::is_outside_period) => Self::Expired,
             _ => Self::Certificate,
         }
     }

@@ -1,16 +1,20 @@
 //! Verifies servers by the certificates of a CA file.
 
+pub(super) mod chain;
 pub(super) mod masked;
+
+pub use chain::RestrictedCertificate;
 
 use super::client_provider;
 use super::pem::root_store;
+use chain::{Purpose, TrustedCertificates};
 use masked::MaskedCertificate;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::verify_tls13_signature_with_raw_key;
+use rustls::client::verify_server_name;
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 use std::sync::Arc;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Version};
 
@@ -21,28 +25,21 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Version};
 /// # Errors
 /// There is no certificate, or one is malformed.
 pub fn verifier(trusted: Vec<CertificateDer<'static>>) -> Result<Arc<dyn ServerCertVerifier>, Error> {
-    let roots = root_store(&trusted)?;
-    let issued = WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), client_provider()).build();
-    Ok(Arc::new(CaFile { issued: issued.map_err(|error| Error::General(error.to_string()))?, roots, trusted }))
+    if root_store(&trusted)?.is_empty() {
+        return Err(Error::General("there is no certificate".to_owned()));
+    }
+    Ok(Arc::new(CaFile { trusted: TrustedCertificates::new(trusted), algorithms: client_provider().signature_verification_algorithms }))
 }
 
 #[derive(Debug)]
 struct CaFile {
-    issued: Arc<WebPkiServerVerifier>,
-    roots: Arc<RootCertStore>,
-    trusted: Vec<CertificateDer<'static>>,
+    trusted: TrustedCertificates,
+    algorithms: WebPkiSupportedAlgorithms,
 }
 
-/// Checks the period and the name of a certificate that is trusted as it is.
-fn verify_trusted(leaf: &CertificateDer<'_>, name: &ServerName<'_>, now: UnixTime) -> Result<(), Error> {
+/// Checks the name of a certificate that is trusted as it is.
+fn verify_trusted_name(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
     let (_, parsed) = X509Certificate::from_der(leaf).map_err(|_| CertificateError::BadEncoding)?;
-    let now_s = now.as_secs().cast_signed();
-    if now_s > parsed.validity().not_after.timestamp() {
-        return Err(CertificateError::Expired.into());
-    }
-    if now_s < parsed.validity().not_before.timestamp() {
-        return Err(CertificateError::NotValidYet.into());
-    }
     // Without `-addext`, openssl writes only a common name.
     let is_common_name = |text: &str| text.eq_ignore_ascii_case(&name.to_str());
     if matches!(parsed.subject_alternative_name(), Ok(None))
@@ -84,12 +81,12 @@ impl ServerCertVerifier for CaFile {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if self.trusted.iter().any(|trusted| trusted[..] == leaf[..]) {
-            return verify_trusted(leaf, name, now).map(|()| ServerCertVerified::assertion());
+        self.trusted.verify(leaf, rest, Purpose::Server, now)?;
+        match self.trusted.contains(leaf) {
+            true => verify_trusted_name(leaf, name)?,
+            false => verify_name(&MaskedCertificate::of_server(leaf).der, name)?,
         }
-        let leaf = MaskedCertificate::of_server(leaf);
-        leaf.verify_chain(rest, &self.roots, now)?;
-        verify_name(&leaf.der, name).map(|()| ServerCertVerified::assertion())
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -99,9 +96,9 @@ impl ServerCertVerifier for CaFile {
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let Some(parsed) = version_1(leaf) else {
-            return self.issued.verify_tls12_signature(message, &MaskedCertificate::of_server(leaf).der, dss);
+            return verify_tls12_signature(message, &MaskedCertificate::of_server(leaf).der, dss, &self.algorithms);
         };
-        let (key, mapping) = (&parsed.public_key().subject_public_key.data, client_provider().signature_verification_algorithms.mapping);
+        let (key, mapping) = (&parsed.public_key().subject_public_key.data, self.algorithms.mapping);
         let mut algorithms = mapping.iter().filter(|(scheme, _)| *scheme == dss.scheme).flat_map(|(_, algorithms)| *algorithms);
         let is_valid = algorithms.any(|algorithm| algorithm.verify_signature(key, message, dss.signature()).is_ok());
         if is_valid { Ok(HandshakeSignatureValid::assertion()) } else { Err(CertificateError::BadSignature.into()) }
@@ -114,17 +111,12 @@ impl ServerCertVerifier for CaFile {
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let Some(parsed) = version_1(leaf) else {
-            return self.issued.verify_tls13_signature(message, &MaskedCertificate::of_server(leaf).der, dss);
+            return verify_tls13_signature(message, &MaskedCertificate::of_server(leaf).der, dss, &self.algorithms);
         };
-        verify_tls13_signature_with_raw_key(
-            message,
-            &parsed.public_key().raw.into(),
-            dss,
-            &client_provider().signature_verification_algorithms,
-        )
+        verify_tls13_signature_with_raw_key(message, &parsed.public_key().raw.into(), dss, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.issued.supported_verify_schemes()
+        self.algorithms.supported_schemes()
     }
 }

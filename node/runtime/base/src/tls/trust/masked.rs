@@ -1,16 +1,13 @@
-//! Hides the extensions of a certificate that restrict nothing, and for which rustls refuses it while Go accepts it.
+//! Hides the extensions of a certificate for which rustls refuses it while Go accepts it.
 //!
 //! rustls has no option for them. So it validates a copy in which they are unknown and not critical, and each signature is checked against
 //! the original bytes.
 
 use crate::tls::client_provider;
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::pki_types::{AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{Error, RootCertStore};
+use rustls::pki_types::{AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
 use std::ops::Range;
 use x509_parser::asn1_rs::Any;
-use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate, X509Extension, X509Version};
+use x509_parser::prelude::{FromDer, ParsedExtension, TbsCertificate, X509Certificate, X509Extension, X509Version};
 
 /// The last part of the object identifier 2.5.29.127, which names no extension.
 const UNASSIGNED: u8 = 127;
@@ -65,44 +62,42 @@ impl<'a> MaskedCertificate<'a> {
         Self { der: der.into(), original: &original[signed.clone()], signed }
     }
 
-    /// Checks that this certificate of a server leads to one of `roots`. Does not check its name.
-    pub(super) fn verify_chain(&self, intermediates: &[CertificateDer<'_>], roots: &RootCertStore, now: UnixTime) -> Result<(), Error> {
-        self.with_copies(intermediates, |copies, algorithms| {
-            verify_server_cert_signed_by_trust_anchor(&ParsedCertificate::try_from(&self.der)?, roots, copies, now, algorithms)
-        })
-    }
-
-    /// Whether this certificate of a client leads to `ca` through at most `depth_max` intermediates.
-    pub(in crate::tls) fn leads_client_to(
+    /// Looks for a path to one of `anchors` that `allows` accepts. It gets the originals, beginning with this certificate.
+    pub(super) fn find_path(
         &self,
-        ca: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        depth_max: usize,
+        anchors: &[TrustAnchor<'_>],
+        usage: webpki::KeyUsage,
         now: UnixTime,
-    ) -> bool {
-        let Ok(anchor) = webpki::anchor_from_trusted_cert(ca) else { return false };
-        let Ok(leaf) = webpki::EndEntityCert::try_from(&self.der) else { return false };
-        self.with_copies(intermediates, |copies, algorithms| {
-            let anchors = [anchor];
-            let path = leaf.verify_for_usage(algorithms, &anchors, copies, now, webpki::KeyUsage::client_auth(), None, None);
-            path.is_ok_and(|path| path.intermediate_certificates().count() <= depth_max)
-        })
-    }
-
-    /// Calls `verify` with copies of the intermediates, and with algorithms that check each signature against its original.
-    fn with_copies<T>(
-        &self,
-        intermediates: &[CertificateDer<'_>],
-        verify: impl FnOnce(&[CertificateDer<'_>], &[&dyn SignatureVerificationAlgorithm]) -> T,
-    ) -> T {
+        allows: impl Fn(&[TbsCertificate<'_>], &TrustAnchor<'_>) -> bool,
+    ) -> Result<(), webpki::Error> {
         let issuers: Vec<_> = intermediates.iter().map(|der| MaskedCertificate::new(der, is_permissive)).collect();
         let copies: Vec<_> = issuers.iter().map(|issuer| CertificateDer::from(&issuer.der[..])).collect();
         let chain: Vec<_> = issuers.iter().chain([self]).collect();
         let supported = client_provider().signature_verification_algorithms.all;
         let unmasking: Vec<_> = supported.iter().map(|algorithm| Unmasking { algorithm: *algorithm, chain: &chain }).collect();
         let algorithms: Vec<_> = unmasking.iter().map(|algorithm| algorithm as &dyn SignatureVerificationAlgorithm).collect();
-        verify(&copies, &algorithms)
+        // Several certificates can have the same copy, so this finds the original as the check of the signature does.
+        let parse_original = |copy: CertificateDer<'_>| {
+            let masked = chain.iter().find(|masked| masked.der[..] == copy[..])?;
+            TbsCertificate::from_der(original_of(masked.signed_copy(), &chain)?).ok().map(|parsed| parsed.1)
+        };
+        let check = |path: &webpki::VerifiedPath<'_>| {
+            let copies = std::iter::once(path.end_entity().der()).chain(path.intermediate_certificates().map(webpki::Cert::der));
+            let originals = copies.map(parse_original).collect::<Option<Vec<_>>>().ok_or(webpki::Error::BadDer)?;
+            if allows(&originals, path.anchor()) { Ok(()) } else { Err(webpki::Error::UnknownIssuer) }
+        };
+        let leaf = webpki::EndEntityCert::try_from(&self.der)?;
+        leaf.verify_for_usage(&algorithms, anchors, &copies, now, usage, None, Some(&check)).map(drop)
     }
+
+    fn signed_copy(&self) -> &[u8] {
+        &self.der[self.signed.clone()]
+    }
+}
+
+fn original_of<'a>(signed_copy: &[u8], chain: &[&MaskedCertificate<'a>]) -> Option<&'a [u8]> {
+    chain.iter().find(|masked| masked.signed_copy() == signed_copy).map(|masked| masked.original)
 }
 
 /// Encodes a SEQUENCE in DER.
@@ -114,11 +109,13 @@ fn sequence(content: &[u8]) -> Vec<u8> {
     [&[0x30], &length[..], content].concat()
 }
 
-/// Whether an extension allows any use of the key, or lists policies, of which this client requires none.
+/// Whether an extension allows any use of the key, or concerns policies, which the caller of `find_path` checks.
 fn is_permissive(extension: &X509Extension<'_>) -> bool {
     match extension.parsed_extension() {
         ParsedExtension::ExtendedKeyUsage(usage) => usage.any,
-        ParsedExtension::CertificatePolicies(_) | ParsedExtension::InhibitAnyPolicy(_) => extension.critical,
+        ParsedExtension::CertificatePolicies(_) | ParsedExtension::InhibitAnyPolicy(_) | ParsedExtension::PolicyConstraints(_) => {
+            extension.critical
+        }
         _ => false,
     }
 }
@@ -138,8 +135,7 @@ struct Unmasking<'a> {
 
 impl SignatureVerificationAlgorithm for Unmasking<'_> {
     fn verify_signature(&self, public_key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        let masked = self.chain.iter().find(|masked| masked.der[masked.signed.clone()] == *message);
-        self.algorithm.verify_signature(public_key, masked.map_or(message, |masked| masked.original), signature)
+        self.algorithm.verify_signature(public_key, original_of(message, self.chain).unwrap_or(message), signature)
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {
