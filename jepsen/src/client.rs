@@ -383,6 +383,7 @@ fn chain(error: &dyn std::error::Error) -> String {
 
 /// A builder for plain HTTP clients. reqwest needs a TLS provider even if no request uses TLS.
 pub fn http_builder() -> reqwest::ClientBuilder {
+    #[expect(deprecated, reason = "the provider that the product uses")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     reqwest::Client::builder().tls_certs_only([])
 }

@@ -100,7 +100,7 @@ impl Node {
 }
 
 async fn write(node: &Node, series: usize, scrapes: usize, start_ms: i64) {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = (*base::tls::provider()).clone().install_default();
     let client = reqwest::Client::builder().tls_certs_only([]).pool_max_idle_per_host(CONNECTIONS).build().expect("a client");
     let share = series.div_ceil(CONNECTIONS).next_multiple_of(PER_REQUEST);
     for scrape in 0..scrapes {

@@ -14,6 +14,7 @@ pub(crate) struct ClientArgs {
 impl ClientArgs {
     /// Prepares a client that sends the extra headers. It ignores proxy settings, because a proxy would distort the measurements.
     pub(crate) fn builder(&self) -> ClientBuilder {
+        #[expect(deprecated, reason = "the provider that the product uses")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         Client::builder().tls_certs_only([]).no_proxy().default_headers(self.header.iter().cloned().collect())
     }

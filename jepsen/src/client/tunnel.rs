@@ -42,6 +42,7 @@ fn connector(authority: &Path) -> Result<TlsConnector, String> {
     let mut roots = RootCertStore::empty();
     let certificate = CertificateDer::from_pem_file(authority).map_err(|e| e.to_string())?;
     roots.add(certificate).map_err(|e| e.to_string())?;
+    #[expect(deprecated, reason = "the provider that the product uses")]
     let builder = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()));
     let builder = builder.with_safe_default_protocol_versions().map_err(|e| e.to_string())?;
     Ok(TlsConnector::from(Arc::new(builder.with_root_certificates(roots).with_no_client_auth())))

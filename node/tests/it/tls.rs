@@ -303,7 +303,7 @@ async fn shows(folder: &Path, name: Option<&str>, port: u16) -> bool {
     use base::tls::pem::{authorities, certificates, private_key};
     use rustls::pki_types::ServerName;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = base::tls::provider();
     let builder = rustls::ClientConfig::builder_with_provider(provider).with_protocol_versions(&[&rustls::version::TLS13]).unwrap();
     let builder = builder.with_root_certificates(authorities(&folder.join("ca.crt")).unwrap());
     let file = |name: &str, kind: &str| folder.join(format!("{name}.{kind}"));

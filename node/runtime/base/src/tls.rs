@@ -51,6 +51,7 @@ use watched::Watched;
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The one implementation of the primitives.
+#[expect(deprecated, reason = "the other provider, which has post-quantum algorithms, is a second C library")]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

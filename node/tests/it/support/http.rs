@@ -9,7 +9,7 @@ use serde_json::Value;
 
 /// Returns a builder for a client that trusts no certificate. reqwest has no TLS provider of its own, so `Client::new` would panic.
 pub(crate) fn builder() -> ClientBuilder {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = (*base::tls::provider()).clone().install_default();
     Client::builder().tls_certs_only([]).no_proxy()
 }
 
