@@ -77,6 +77,11 @@ impl<'a> Bounds<'a> {
         })
     }
 
+    /// Whether an input has taken its last sample before `time_ms`. The cluster cannot tell that from samples that an outage has cost.
+    pub(super) fn has_ended(&self, time_ms: i64) -> bool {
+        self.inputs.iter().any(|input| input.series.timestamps.last().is_some_and(|last_ms| *last_ms < time_ms))
+    }
+
     /// Whether every sample has arrived on time, or in a backlog that rules must wait for.
     pub(super) fn is_complete(&self, end_ms: i64) -> bool {
         let is_awaited = |input: &Input, time_ms: i64, arrival_ms: i64| {

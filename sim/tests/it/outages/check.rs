@@ -156,8 +156,9 @@ impl Run {
         (!faults.is_empty()).then(|| format!("{alert} (complete: {is_complete}): {}{timelines}", faults.join(", ")))
     }
 
-    /// With complete inputs, every slot has the ideal's value. Otherwise a slot in an outage has none if its newest sample is lost, and
-    /// any other slot has that of the plain Prometheus, unless late samples could change it.
+    /// With complete inputs, every slot has the ideal's value, unless it lies in an outage after the end of an input. Otherwise a slot in
+    /// an outage has none if its newest sample is lost, and any other slot has that of the plain Prometheus, unless late samples could
+    /// change it.
     fn faults_of_series(&self, series: &Labels, references: &References<'_>) -> Option<String> {
         let bounds = Bounds::of(series, &self.rules, &self.inputs, &self.outages);
         let is_complete = self.is_upgraded && bounds.is_complete(self.times.end);
@@ -179,6 +180,7 @@ impl Run {
             let is_down = self.outages.iter().any(|outage| (outage.start - EDGE_MS - 15_000..outage.end + EDGE_MS).contains(&time_ms));
             let is_inside = self.outages.iter().any(|outage| time_ms > outage.start && time_ms + 15_000 < outage.end - EDGE_MS);
             let is_right = match is_complete {
+                true if is_down && own.is_none() && plain.is_none() && bounds.has_ended(time_ms) => true,
                 true => {
                     own == ideal || !has_offset && own.is_some() && own == plain || own.is_none() && self.is_forgotten(time_ms + 15_000)
                 }
