@@ -80,7 +80,10 @@ def extensions_of(holder: str, server: dict[str, str]) -> list[x509.Extension[An
     chosen = [(EXTENSIONS[name.rstrip("?")], not name.endswith("?")) for name in names]
     if holder != "leaf" and not any(isinstance(value, x509.BasicConstraints) for value, _ in chosen):
         chosen.append((x509.BasicConstraints(True, None), True))
-    return [x509.Extension(value.oid, is_critical, value) for value, is_critical in chosen if value is not None]
+    extensions = [x509.Extension(value.oid, is_critical, value) for value, is_critical in chosen if value is not None]
+    # OpenSSL does not serve a leaf that repeats an extension, and Prometheus makes no target for such a trusted certificate.
+    may_repeat = holder == "issuer" and server["trusted"] != "issuer"
+    return extensions if may_repeat else list({extension.oid: extension for extension in extensions}.values())
 
 
 def certificate(holder: str, signer: str, server: dict[str, str]) -> str:

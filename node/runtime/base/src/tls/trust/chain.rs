@@ -89,6 +89,10 @@ impl TrustedCertificates {
         purpose: Purpose,
         now: UnixTime,
     ) -> Result<(), CertificateError> {
+        // Go cannot parse such a certificate, and ends the handshake even if no path needs it.
+        if let Some(repeating) = intermediates.iter().flat_map(parse).find(|sent| sent.extensions_map().is_err()) {
+            return Err(Restriction::Extension.of(&repeating));
+        }
         if self.contains(leaf) {
             return check_use(&parse(leaf)?, purpose, now);
         }
@@ -163,19 +167,24 @@ fn check_policies(path: &[TbsCertificate<'_>]) -> Result<(), CertificateError> {
         constraints.and_then(|constraints| constraints.value.require_explicit_policy).is_some_and(|skipped| skipped <= below)
     };
     let Some((requiring, _)) = path.iter().zip(0..).find(|(certificate, below)| requires(certificate, *below)) else { return Ok(()) };
-    let extensions = || path.iter().flat_map(TbsCertificate::iter_extensions).map(X509Extension::parsed_extension);
-    let is_mapped = extensions().any(|extension| matches!(extension, ParsedExtension::PolicyMappings(_)));
-    let is_any_allowed = !extensions().any(|extension| matches!(extension, ParsedExtension::InhibitAnyPolicy(_)));
-    let lists: Vec<_> = path.iter().map(policies).collect();
-    let is_shared = |policy: &&[u8]| lists.iter().all(|list| list.contains(policy) || is_any_allowed && list.contains(&ANY_POLICY));
-    let has_policy = lists.iter().flatten().filter(|policy| is_any_allowed || **policy != ANY_POLICY).any(is_shared);
+    let mut extensions = path.iter().flat_map(TbsCertificate::iter_extensions).map(X509Extension::parsed_extension);
+    let is_mapped = extensions.any(|extension| matches!(extension, ParsedExtension::PolicyMappings(_)));
+    let inhibits = |issuer: &TbsCertificate<'_>, between: u32| {
+        issuer.inhibit_anypolicy().ok().flatten().is_some_and(|inhibit| inhibit.value.skip_certs <= between)
+    };
+    let effective = |index: usize| {
+        let is_inhibited = path[index + 1..].iter().zip(0..).any(|(issuer, between)| inhibits(issuer, between));
+        policies(&path[index]).filter(|policy| !is_inhibited || *policy != ANY_POLICY).collect()
+    };
+    let lists: Vec<Vec<_>> = (0..path.len()).map(effective).collect();
+    let has_policy = lists.iter().flatten().any(|policy| lists.iter().all(|list| list.contains(policy) || list.contains(&ANY_POLICY)));
     if has_policy && !is_mapped { Ok(()) } else { Err(Restriction::Policy.of(requiring)) }
 }
 
-fn policies<'a>(certificate: &'a TbsCertificate<'_>) -> Vec<&'a [u8]> {
+fn policies<'a>(certificate: &'a TbsCertificate<'_>) -> impl Iterator<Item = &'a [u8]> {
     let listed = certificate.iter_extensions().filter_map(|extension| match extension.parsed_extension() {
         ParsedExtension::CertificatePolicies(policies) => Some(policies),
         _ => None,
     });
-    listed.flatten().map(|policy| policy.policy_id.as_bytes()).collect()
+    listed.flatten().map(|policy| policy.policy_id.as_bytes())
 }
