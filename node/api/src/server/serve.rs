@@ -6,7 +6,8 @@ use crate::http::alias;
 use crate::http::asker::{OverTls, Pause, PeerAddress};
 use crate::http::extract::holding;
 use axum::body::{Body, Bytes, HttpBody};
-use axum::http::{Request, Response};
+use axum::http::{Request, Response, StatusCode};
+use axum::response::IntoResponse;
 use axum::{BoxError, Router};
 use base::connections::{self, Activity, Bounded};
 use base::host::Listen;
@@ -206,6 +207,10 @@ where
     }
 
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
+        // hyper refuses a head only if it is incomplete at the limit, and one read can go beyond that.
+        if head_bytes(&request) > HTTP_HEAD_BYTES_MAX {
+            return std::future::ready(Ok(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE.into_response())).boxed();
+        }
         alias::resolve(&mut request);
         request.extensions_mut().insert(self.peer);
         if self.is_tls {
@@ -220,6 +225,11 @@ where
         let request = request.map(|body| drain_on_drop(Body::new(body), &self.draining));
         self.router.call(request).map_ok(move |response| response.map(|body| holding(body, in_progress))).boxed()
     }
+}
+
+fn head_bytes<B>(request: &Request<B>) -> usize {
+    let target_bytes = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
+    target_bytes + request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum::<usize>()
 }
 
 #[cfg(test)]
