@@ -99,6 +99,14 @@ pub enum AppError {
         /// Why not.
         source: io::Error,
     },
+    /// Another server has the port of `flotilla prometheus`.
+    #[error("HTTP listener: {source} (--web.listen-address={address}); if Prometheus has the port, stop it, or run beside it with --trial")]
+    PortOfPrometheus {
+        /// The address.
+        address: Address,
+        /// The error of the system.
+        source: io::Error,
+    },
     /// The web configuration of `flotilla prometheus`.
     #[error("--web.config.file {}: {source}", path.display())]
     WebGuard {
@@ -226,10 +234,14 @@ async fn open_door<H: Host>(config: &Config, host: &H, tls: &Tls) -> Result<Door
     if listen_addresses.is_empty() {
         listen_addresses.push(config.web.listen_address.clone());
     }
+    let is_swap = config.replacement.as_ref().is_some_and(|replacement| replacement.trial.is_none());
     let mut http = Vec::new();
     for address in listen_addresses {
         let address = if config.replacement.is_some() { replacement::resolve_as_go(address).await } else { address };
-        http.push(host.bind(&address).await.map_err(|source| AppError::Listen { address: address.clone(), source })?);
+        http.push(host.bind(&address).await.map_err(|source| match source.kind() {
+            io::ErrorKind::AddrInUse if is_swap => AppError::PortOfPrometheus { address: address.clone(), source },
+            _ => AppError::Listen { address: address.clone(), source },
+        })?);
         tracing::info!(%address, tls = tls.web.is_some(), "listening for HTTP");
     }
     let shared = Shared::new(config.web.cors_origin.clone());

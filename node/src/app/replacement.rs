@@ -74,7 +74,10 @@ async fn watch_directory(node: &ApiHandle, replacement: &Replacement) {
 fn directory_warnings(path: &Path, data: &Path) -> Vec<String> {
     let mut warnings = Vec::new();
     if File::open(path.join("lock")).is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock))) {
-        warnings.push(format!("Prometheus is still running on {}, so both servers scrape and send alerts; stop it", path.display()));
+        warnings.push(format!(
+            "Prometheus is still running on {}, so both servers scrape and send alerts; stop it, or use --trial",
+            path.display()
+        ));
     } else if Imported::read(path, data).is_ok_and(|imported| DirectoryPart::ALL.into_iter().any(|part| imported.is_due(part))) {
         warnings.push(format!(
             "{} has files of Prometheus that are not imported; restart the node to import them, or move them away",

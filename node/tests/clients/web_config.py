@@ -5,6 +5,7 @@ import shutil
 import socket
 import ssl
 import subprocess
+import sys
 from pathlib import Path
 
 from two_servers import PORTS, running
@@ -131,6 +132,12 @@ def has_http2(name):
     return b"ALPN protocol: h2" in subprocess.run(command, input=b"", capture_output=True, timeout=60, check=False).stdout
 
 
+def ctl_error(client, ca):
+    identity = [f"--cert={client}.pem", f"--key={client}.key"] if client else []
+    command = [sys.argv[2], "ctl", f"--url=https://127.0.0.1:{PORTS['flotilla']}", f"--ca={ca}.pem", *identity, "nodes"]
+    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False).stderr
+
+
 configure(BASE)
 with start("prometheus") as first, start("flotilla") as second:
     assert not first and not second, (first, second)
@@ -148,6 +155,14 @@ with start("prometheus") as first, start("flotilla") as second:
         head = ask(name)
         assert "x-frame-options: deny" in head and "strict-transport-security: max-age=1" in head, (name, head)
     assert has_http2("flotilla")
+
+    make("local", "ca", "subjectAltName=IP:127.0.0.1")
+    configure({**VERIFY, "cert_file": "local.pem", "key_file": "local.key"})
+    assert not ctl_error("of-ca", "ca")
+    assert "--ca" in ctl_error("of-ca", "flat-ca")
+    assert "a client certificate is refused" in Path("flotilla.log").read_text()
+    taken = [sys.argv[2], "prometheus", f"--web.listen-address=127.0.0.1:{PORTS['prometheus']}"]
+    assert "--trial" in subprocess.run(taken, capture_output=True, text=True, timeout=60, check=False).stderr
 
 inline = {"cert": read("p521"), "key": read("p521", "key"), "min_version": "TLS13", "client_auth_type": "RequestClientCert"}
 configure(inline, http_server_config={"http2": False}, rate_limit={"interval": "1h", "burst": 2})

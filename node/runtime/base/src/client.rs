@@ -5,8 +5,9 @@ mod service;
 pub use service::ServiceRoute;
 
 use crate::tls::TlsError;
+use crate::tls::explain::{self, error_chain};
 use crate::tls::pem::{certificates, certified_key};
-use crate::tls::{provider, trust};
+use crate::tls::{client_key, provider, trust};
 use axum::http::{HeaderValue, Method, Request, Response, header};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -15,6 +16,7 @@ use futures::future::BoxFuture;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper_rustls::ConfigBuilderExt;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore};
 use std::io;
 use std::path::PathBuf;
@@ -82,7 +84,9 @@ impl Trust {
         match &self.certificate {
             Some((cert, key)) => {
                 let (chain, key) = certified_key(cert, key)?;
-                builder.with_client_auth_cert(chain, key).map_err(bad)
+                let key = client_key(key).ok_or_else(|| ClientError::Certificates("the key cannot be used".to_owned()))?;
+                // `with_client_auth_cert` refuses a certificate of version 1, which servers in Go accept.
+                Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key)))))
             }
             None => Ok(builder.with_no_client_auth()),
         }
@@ -262,6 +266,9 @@ pub fn escape(value: &str) -> String {
 /// An error with what led to it: hyper's own texts tell only where it happened.
 fn failed(error: reqwest::Error) -> ClientError {
     let error = error.without_url();
+    if let Some(tls) = error_chain(&error).find_map(|cause| cause.downcast_ref::<rustls::Error>()) {
+        return ClientError::NoAnswer(format!("TLS handshake failed: {}", explain::for_client(tls, "the CA file, such as that of --ca")));
+    }
     let mut sources = std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
     let is_refused = sources.any(|source| source.downcast_ref::<io::Error>().is_some_and(|e| e.kind() == io::ErrorKind::ConnectionRefused));
     if is_refused { ClientError::ConnectionRefused(causes(&error)) } else { ClientError::NoAnswer(causes(&error)) }

@@ -13,6 +13,7 @@
 //! | [`connect`] | the client's side between nodes |
 //! | [`stream`] | a connection that may be encrypted |
 //! | [`refusal`] | why there is no connection, as it is counted |
+//! | [`explain`] | the same as a message |
 //! | [`authority`] | a cluster's own certificate authority |
 //!
 //! A change of files holds for connections that come after it; those that are open go on. See `docs/internals/security.md`.
@@ -22,6 +23,7 @@ pub mod authority;
 mod clients;
 pub mod connect;
 mod curves;
+pub mod explain;
 pub mod identity;
 pub mod material;
 pub mod pem;

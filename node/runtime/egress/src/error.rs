@@ -1,12 +1,8 @@
 //! Why a connection failed.
 
 use crate::policy::Denial;
-use base::tls::trust::RestrictedCertificate;
-use rustls::{AlertDescription, CertificateError};
+use base::tls::explain::{self, UNNAMED_CAUSES, error_chain};
 use std::io;
-
-const CIPHERS: &str = "the server may require a client certificate, or offer no supported version and cipher suite: TLS 1.2 or 1.3 with \
-                       ECDHE and AES-GCM or ChaCha20-Poly1305";
 
 /// The failure of a connection. Workspaces read these messages, so none contains a URL, a credential or a part of a response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -81,53 +77,18 @@ impl ConnectError {
     /// Finds the cause in the chain of a library's error. The library's own messages may quote the address or the peer.
     #[must_use]
     pub fn from_chain(error: &(dyn std::error::Error + 'static)) -> Self {
-        let mut next = Some(error);
-        while let Some(error) = next {
-            if let Some(own) = error.downcast_ref::<Self>() {
-                return own.clone();
-            }
-            if let Some(tls) = error.downcast_ref::<rustls::Error>() {
-                return Self::Tls { reason: describe(tls) };
-            }
-            // `io::Error::source` skips the error that it wraps.
-            next = match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
-                Some(wrapped) => Some(wrapped),
-                None => error.source(),
-            };
-        }
-        Self::Interrupted
+        let known = |cause: &(dyn std::error::Error + 'static)| match cause.downcast_ref::<rustls::Error>() {
+            Some(tls) => Some(Self::Tls { reason: explain::for_client(tls, "tls_config.ca") }),
+            None => cause.downcast_ref::<Self>().cloned(),
+        };
+        error_chain(error).find_map(known).unwrap_or(Self::Interrupted)
     }
 
     /// Like [`Self::from_chain`], for an error during a TLS handshake. Some servers close the connection instead of sending an alert.
     pub(crate) fn from_handshake(error: &(dyn std::error::Error + 'static)) -> Self {
         match Self::from_chain(error) {
-            Self::Interrupted => Self::Tls { reason: format!("the server closed the connection; {CIPHERS}") },
+            Self::Interrupted => Self::Tls { reason: format!("the server closed the connection; {UNNAMED_CAUSES}") },
             cause => cause,
         }
     }
-}
-
-/// Adds the likely cause to the library's message.
-fn describe(error: &rustls::Error) -> String {
-    use rustls::Error as E;
-    let text = error.to_string();
-    let hint = match error {
-        E::InvalidCertificate(CertificateError::NotValidForNameContext { .. } | CertificateError::NotValidForName) => {
-            return "the certificate is not valid for the server name".to_owned();
-        }
-        E::InvalidCertificate(CertificateError::Other(other)) if other.0.is::<RestrictedCertificate>() => return other.to_string(),
-        E::AlertReceived(
-            AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion | AlertDescription::InsufficientSecurity,
-        )
-        | E::PeerIncompatible(_) => CIPHERS,
-        // rustls passes this error of webpki on without a variant of its own.
-        E::InvalidCertificate(_) if text.contains("UnsupportedCertVersion") => {
-            "the server's certificate has version 1, so it must itself be in tls_config.ca"
-        }
-        E::InvalidCertificate(CertificateError::UnknownIssuer) => "put the certificate of the server or of its CA in tls_config.ca",
-        E::InvalidCertificate(CertificateError::BadSignature) => "tls_config.ca may have another certificate of the same name",
-        E::InvalidMessage(rustls::InvalidMessage::InvalidContentType) => "the server does not speak TLS on this port",
-        _ => return text,
-    };
-    format!("{text}; {hint}")
 }

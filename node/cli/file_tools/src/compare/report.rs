@@ -104,7 +104,7 @@ impl fmt::Display for Report {
         }
         writeln!(f, "first:  {}\nsecond: {}", self.servers[0], self.servers[1])?;
         match self.separate_ms {
-            Some(ms) => writeln!(f, "The servers scrape separately from {} on. Earlier samples must be identical.", format_time(ms))?,
+            Some(ms) => writeln!(f, "The servers scrape separately. Samples before {} must be identical.", format_time(ms))?,
             None => writeln!(f, "The servers show no separate scrapes, so all samples must be identical.")?,
         }
         writeln!(f, "\nCHECK          SAME  SCRAPE TIMES  DIFFERENT  EMPTY  NOT COMPARED    FIRST   SECOND")?;

@@ -1,6 +1,7 @@
 //! The server's side of a handshake, bounded in time and number.
 
-use super::refusal::Reason;
+use super::explain::describe;
+use super::refusal::{Reason, tls_error};
 use super::stream::{MaybeTls, Rewound};
 use super::watched::Watched;
 use crate::config::TlsMode;
@@ -117,7 +118,12 @@ impl Acceptor {
         let acceptor = TlsAcceptor::from(Arc::clone(&material.server));
         let accepted = acceptor.accept(Rewound::new(first, stream)).await;
         accepted.map(|stream| MaybeTls::Tls(Box::new(stream))).map_err(|error| {
-            tracing::debug!(door = self.files.door, %error, "handshake");
+            match tls_error(&error) {
+                Some(cause @ rustls::Error::InvalidCertificate(_)) if self.is_http && self.may_tell() => {
+                    tracing::warn!(cause = describe(cause), "a client certificate is refused");
+                }
+                _ => tracing::debug!(door = self.files.door, %error, "handshake"),
+            }
             Reason::of(&error)
         })
     }

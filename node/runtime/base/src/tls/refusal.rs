@@ -110,6 +110,6 @@ pub(super) fn speaks_no_tls(error: &io::Error) -> bool {
     }
 }
 
-fn tls_error(error: &io::Error) -> Option<&Error> {
+pub(super) fn tls_error(error: &io::Error) -> Option<&Error> {
     error.get_ref()?.downcast_ref::<Error>()
 }

@@ -190,3 +190,21 @@ fn a_self_signed_ca_certificate_is_accepted_from_its_server_while_it_is_valid() 
         assert_eq!(verified.is_ok(), is_accepted, "{name}: {verified:?}");
     }
 }
+
+#[test]
+fn the_error_names_the_certificate_of_a_chain_that_is_outside_its_period() {
+    let files = Files::new();
+    for (position, name) in ["root", "middle", "n1"].into_iter().enumerate() {
+        for outside in [(-9, -1), (1, 9)] {
+            let days = |at| if at == position { outside } else { VALID };
+            let root = ca("root", days(0), None);
+            let middle = ca("middle", days(1), Some(&root));
+            files.put("ca", root.pem);
+            files.issue(&middle, days(2), &[Server], &middle.pem);
+            let verifier = super::trust::verifier(certificates(&files.path("ca")).unwrap()).unwrap();
+            let chain = certificates(&files.path("crt")).unwrap();
+            let error = verifier.verify_server_cert(&chain[0], &chain[1..], &"n1".try_into().unwrap(), &[], UnixTime::now()).unwrap_err();
+            assert_eq!(super::explain::for_client(&error, ""), format!("the certificate of \"CN={name}\" has expired or is not valid yet"));
+        }
+    }
+}

@@ -96,7 +96,7 @@ impl TrustedCertificates {
         if self.contains(leaf) {
             return check_use(&parse(leaf)?, purpose, now);
         }
-        let (leaf, usage) = match purpose {
+        let (masked, usage) = match purpose {
             Purpose::Server => (MaskedCertificate::of_server(leaf), webpki::KeyUsage::server_auth()),
             Purpose::Client => (MaskedCertificate::of_client(leaf), webpki::KeyUsage::client_auth()),
         };
@@ -106,7 +106,15 @@ impl TrustedCertificates {
             let check = |root| check_path(path, &parse(root)?, purpose, now);
             roots.any(|(root, _)| check(root).map_err(|error| refusal.set(Some(error))).is_ok())
         };
-        leaf.find_path(intermediates, &self.anchors, usage, now, allows).map_err(|error| refusal.take().unwrap_or_else(|| convert(error)))
+        masked.find_path(intermediates, &self.anchors, usage, now, allows).map_err(|error| {
+            // These errors of webpki do not say which certificate they mean.
+            let is_about_use = matches!(
+                error,
+                webpki::Error::CertExpired { .. } | webpki::Error::CertNotValidYet { .. } | webpki::Error::RequiredEkuNotFoundContext(_)
+            );
+            let mut sent = std::iter::once(leaf).chain(intermediates).filter(|_| is_about_use).flat_map(parse);
+            refusal.take().or_else(|| sent.find_map(|sent| check_use(&sent, purpose, now).err())).unwrap_or_else(|| convert(error))
+        })
     }
 }
 
@@ -117,11 +125,8 @@ fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<TbsCertificate<'a>, Certific
 fn convert(error: webpki::Error) -> CertificateError {
     match error {
         webpki::Error::BadDer | webpki::Error::BadDerTime | webpki::Error::TrailingData(_) => CertificateError::BadEncoding,
-        webpki::Error::CertNotValidYet { time, not_before } => CertificateError::NotValidYetContext { time, not_before },
-        webpki::Error::CertExpired { time, not_after } => CertificateError::ExpiredContext { time, not_after },
         webpki::Error::UnknownIssuer => CertificateError::UnknownIssuer,
         webpki::Error::InvalidSignatureForPublicKey => CertificateError::BadSignature,
-        webpki::Error::RequiredEkuNotFoundContext(_) => CertificateError::InvalidPurpose,
         other => CertificateError::Other(OtherError(Arc::new(other))),
     }
 }
