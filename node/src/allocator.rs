@@ -15,6 +15,8 @@ const THREAD_CACHED_BYTES_MAX: usize = 4096;
 const HEAP_SAMPLE_BYTES_LOG2: u32 = 21;
 /// A smaller node cannot afford that each arena keeps the memory of a large request for [`DECAY_MS`].
 const ONE_ARENA_BELOW_BYTES: u64 = 2 << 30;
+/// By default, small blocks do not reuse a free range of over 64 times their size. Two large requests in a row then add up.
+const REUSED_RANGE_RATIO_LOG2: u32 = 30;
 /// How long freed memory stays with the process.
 const DECAY_MS: isize = 1000;
 
@@ -29,7 +31,8 @@ pub(crate) fn restart_with_options() -> std::io::Result<()> {
     let arenas = if Machine::read().memory_bytes < ONE_ARENA_BELOW_BYTES { 1 } else { base::compute::cores().max(2) };
     // Without `cache_oblivious`, a large block gets no extra page.
     let options = format!(
-        "narenas:{arenas},tcache_max:{THREAD_CACHED_BYTES_MAX},cache_oblivious:false,prof:true,lg_prof_sample:{HEAP_SAMPLE_BYTES_LOG2}"
+        "narenas:{arenas},tcache_max:{THREAD_CACHED_BYTES_MAX},cache_oblivious:false,prof:true,lg_prof_sample:{HEAP_SAMPLE_BYTES_LOG2},\
+         lg_extent_max_active_fit:{REUSED_RANGE_RATIO_LOG2}"
     );
     let program = std::env::current_exe()?;
     let mut arguments = std::env::args_os();
