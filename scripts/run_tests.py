@@ -80,6 +80,7 @@ def plan(part: Part, tiers: Tiers, tests: list[Test], arguments: argparse.Namesp
     elif part.name == "simulation":
         seeded = [SeededTest(test, seeds) for test in tests if test.program == SIMULATION and (seeds := tiers.seeds.in_gate(test))]
     values = {"binary": shlex.quote(binary()), "jepsen": shlex.quote(str(TARGET / "debug/jepsen")), "seed": arguments.seed}
+    values["conformance"] = shlex.quote(os.environ.get(CONFORMANCE, ""))
     commands = [] if arguments.names else [command.format(**values) for command in part.commands]
     return Plan(part.name, [test for test in own if not test.takes_seed], seeded, commands)
 
