@@ -135,19 +135,19 @@ fn i22_a_leader_with_a_full_disk_hands_over_to_voters_on_probation() {
         let led = led_groups(full);
         // A scenario runs outside of any runtime. This one only holds the timeouts of the transfers, which never fire.
         let timers = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-        let give_away = async || {
+        let give_away = async |free_bytes| {
             let mut transfers = placement::upkeep::give_away(&placement);
             std::future::poll_fn(|context| {
+                // The node measures the real disk in every round, which would end the fault.
+                placement.cluster().disk_state().record(free_bytes, 4);
                 let _entered = timers.enter();
                 transfers.as_mut().poll(context)
             })
             .await;
         };
-        give_away().await;
+        give_away(u64::MAX).await;
         assert_eq!(led_groups(full), led, "a leader with free space keeps its groups");
-        // The next round measures the real disk again, so the test does not wait for that round to hand over.
-        placement.cluster().disk_state().record(3, 4);
-        give_away().await;
+        give_away(3).await;
         assert!(is_on_probation(second) && is_on_probation(third));
         assert_eq!(led_groups(full), 0);
     });
