@@ -222,7 +222,10 @@ async fn https_uses_the_inline_certificates() {
     send(format!("{identity}, insecure_skip_verify: true")).await.unwrap();
     assert_eq!(header(&server.log()[0], "authorization"), Some("Basic dTpwQA=="));
     let wrong_name = send(format!("{identity}, {ca}")).await.unwrap_err();
-    assert!(wrong_name.to_string().starts_with("TLS handshake failed: the certificate is not valid for the server name"), "{wrong_name}");
+    assert_eq!(
+        wrong_name.to_string(),
+        "TLS handshake failed: the certificate is not valid for the server name, which must be among its subject alternative names"
+    );
     assert!(matches!(send(format!("{identity}, server_name: receiver.test")).await, Err(SendError::Connection(ConnectError::Tls { .. }))));
     assert!(send(format!("{ca}, server_name: receiver.test")).await.is_err());
     assert_eq!(server.log().len(), 2);
