@@ -63,6 +63,7 @@ impl Services {
         let counted = machines.clone();
         self.rules.alert_pool().count_replicas(Box::new(move |visit| counted.visit(&cluster, visit)));
         tasks.spawn("alert pool", rules::pool::run(rules()));
+        self.rules.set_scrape_queues(Arc::<ScraperHandle>::downgrade(&self.scraper));
         let owner = rules();
         let leaders = control_groups::Parts {
             cluster: Arc::clone(&self.db.cluster),

@@ -201,6 +201,9 @@ bugs! {
     ShortestQueueRefused = "shortest-queue-refused", Test("c16_a_backlog_of_any_shape"),
         "a full queue for write memory refuses the smallest sender";
     /// See [`BUGS`].
+    OtherQueuesNotFlushed = "other-queues-not-flushed", Test("i31_a_rule_reads_every_scrape"),
+        "a rule waits only for the scrapes of its leader's node";
+    /// See [`BUGS`].
     OtherPoolsIgnored = "other-pools-ignored", Test("a_leader_counts_all_groups"),
         "a leader admits alerts by its own pool alone";
 }

@@ -2,6 +2,7 @@
 
 mod outages;
 mod routes;
+mod rules;
 
 use crate::support::{NO_USAGE_TRACKING, THREE_SHARDS, TIMEOUT, wait_level};
 use fetch::FetchError;

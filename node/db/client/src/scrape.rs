@@ -27,6 +27,12 @@ pub trait ScrapeWriter: Debug + Send + Sync {
     fn decode(&self, bytes: &[u8], selection: SampleSelection) -> Result<Box<dyn ScrapeBatch>, Unreadable>;
 }
 
+/// The scrapes that wait for a shared write, on all nodes.
+pub trait ScrapeQueues: Debug + Send + Sync {
+    /// Writes those of a workspace now. Completes when each has had one attempt, or cannot have one yet. The caller must limit the wait.
+    fn flush<'a>(&'a self, workspace: &'a str) -> BoxFuture<'a, ()>;
+}
+
 /// The sample rules of a job.
 pub trait CompiledJob: Any + Debug + Send + Sync {
     /// Starts a target without series. `labels` are its final labels.

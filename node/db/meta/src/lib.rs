@@ -311,5 +311,8 @@ pub const LEVEL_DASHBOARD_ACTION: u32 = 11;
 /// The level from which policies and audit records can name `flotilla:ReadDiagnostics`.
 pub const LEVEL_DIAGNOSTICS_ACTION: u32 = 11;
 
+/// The level from which a node writes its waiting scrapes when the leader of the rules asks for that.
+pub const LEVEL_SCRAPE_FLUSH: u32 = 12;
+
 /// The level from which removals can be undone, and the configuration has versions.
 pub const LEVEL_UNDO: u32 = 12;

@@ -12,6 +12,7 @@ use crate::pool::AlertPool;
 use base::config::Address;
 use db_client::leadership::Leaders;
 use db_client::query::Querier;
+use db_client::scrape::ScrapeQueues;
 use db_client::usage::UsageNotes;
 use db_client::write::SampleWriter;
 use db_client::{LocalNode, Messenger, Metadata, Peers};
@@ -20,7 +21,7 @@ use notify::Notifier;
 use parking_lot::Mutex;
 use rule_definitions::RuleDefinitions;
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use tokio::sync::watch;
 
 /// The interfaces that this service uses, and its state on this node.
@@ -50,7 +51,8 @@ pub struct RulesHandle {
     pub(crate) counted_alertmanagers: Mutex<BTreeSet<String>>,
     pub(crate) imported_history: watch::Sender<ImportedHistory>,
     /// When this process took over from a Prometheus that has run since the last one.
-    pub(crate) takeover_ms: std::sync::OnceLock<Timestamp>,
+    pub(crate) takeover_ms: OnceLock<Timestamp>,
+    pub(crate) scrape_queues: OnceLock<Weak<dyn ScrapeQueues>>,
 }
 
 /// Which samples of a replaced Prometheus are stored.
@@ -96,8 +98,15 @@ impl RulesHandle {
             fallback_alerts: Reported::default(),
             counted_alertmanagers: Mutex::default(),
             imported_history: watch::Sender::new(history),
-            takeover_ms: std::sync::OnceLock::new(),
+            takeover_ms: OnceLock::new(),
+            scrape_queues: OnceLock::new(),
         }
+    }
+
+    /// Sets the queues that are flushed before an evaluation. The scraper holds this handle, so the reference is weak. Only the first call
+    /// has an effect.
+    pub fn set_scrape_queues(&self, queues: Weak<dyn ScrapeQueues>) {
+        self.scrape_queues.get_or_init(|| queues);
     }
 
     /// Notes that Prometheus has evaluated the rules until `time_ms`, so that the stored alerts are outdated and the downtime was no outage.

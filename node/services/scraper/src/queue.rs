@@ -3,12 +3,14 @@
 //! | Module | Responsibility |
 //! |---|---|
 //! | `backlog`, `writer` | The batches in memory, and the task that writes or spools them |
+//! | `flush` | Has all nodes write their batches before rules read them |
 //! | `spool`, `segments`, `segment_file` | Adding to the spool; its order and limits; its files |
 //! | `backfill`, `vacancy` | The task that writes the spool, and which slots it fills |
 //! | `turn` | Whether the node is cut off, and whether older scrapes go first |
 
 mod backfill;
 mod backlog;
+mod flush;
 mod segment_file;
 mod segments;
 mod spool;
@@ -16,6 +18,7 @@ mod turn;
 mod vacancy;
 mod writer;
 
+pub(crate) use flush::flush_locally;
 pub(crate) use spool::resume;
 pub(crate) use turn::observe_contact;
 
@@ -34,7 +37,7 @@ use turn::Interruption;
 /// The limits of the pause before a retry. It is short, because it also delays the other targets of the workspace.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(250);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
-const FLUSH_POLL: Duration = Duration::from_millis(20);
+const DRAIN_POLL: Duration = Duration::from_millis(20);
 /// How long a stopping node waits for its last batches to reach the disk.
 const LAST_SPOOL_MAX: Duration = Duration::from_secs(1);
 
@@ -88,8 +91,8 @@ pub(crate) struct Write {
 pub(crate) fn push(node: &Arc<ScraperHandle>, workspace: &str, target_hash: u64, write: Write) {
     let bytes = write.batch.bytes() + size_of::<Waiting<Write>>();
     let mut backlog = node.queue.backlog.lock();
-    if backlog.push(workspace, Waiting { target: target_hash, bytes, value: write }) {
-        node.local.tasks().spawn("scrape writer", writer::run(Arc::clone(node), workspace.to_owned()));
+    if let Some(flushes) = backlog.push(workspace, Waiting { target: target_hash, bytes, value: write }) {
+        node.local.tasks().spawn("scrape writer", writer::run(Arc::clone(node), workspace.to_owned(), flushes));
     }
     while let Some((workspace, dropped)) = backlog.evict() {
         metrics::scrapes::count_dropped(&workspace, dropped.batch.samples());
@@ -100,11 +103,11 @@ pub(crate) fn push(node: &Arc<ScraperHandle>, workspace: &str, target_hash: u64,
 }
 
 /// Writes the batches in memory for up to `timeout`, and moves the rest to the disk.
-pub(crate) async fn flush(node: &ScraperHandle, timeout: Duration) {
+pub(crate) async fn drain(node: &ScraperHandle, timeout: Duration) {
     let deadline = Instant::now() + timeout;
     while node.queue.backlog.lock().total_bytes() > 0 && Instant::now() < deadline + LAST_SPOOL_MAX {
         node.queue.is_closing.store(Instant::now() >= deadline, Ordering::Relaxed);
-        sleep(FLUSH_POLL).await;
+        sleep(DRAIN_POLL).await;
     }
     let bytes = node.queue.backlog.lock().total_bytes() as u64 + node.queue.spool.lock().bytes_in(Medium::Memory);
     if bytes > 0 {

@@ -34,6 +34,8 @@ pub(crate) enum Message {
     DashboardProblems(OriginKind),
     /// Whether the receiver connects to a target within this time, if it can tell. Sent from feature level 11 on.
     Probe(TargetKey, Duration),
+    /// Nothing, once the receiver has written its waiting scrapes. Sent from feature level 12 on.
+    Flush,
 }
 
 /// Makes one attempt to send a message to `store`, which may be this node.
@@ -75,6 +77,10 @@ async fn serve(node: &ScraperHandle, workspace: &str, payload: &[u8]) -> Result<
             reply(lists.announcement(node))
         }
         Message::DashboardProblems(kind) => reply(crate::dashboards::report(node, workspace, kind)?),
+        Message::Flush => {
+            crate::queue::flush_locally(node, workspace).await;
+            reply(())
+        }
         Message::Outline => reply(lists.get(workspace).map(|list| list.outline())),
         Message::Pieces(wanted) => reply(lists.get(workspace).map(|list| list.reply(wanted)).unwrap_or_default()),
         Message::Probe(target, timeout) => reply(routes::probe(node, workspace, &target, timeout).await),

@@ -23,7 +23,7 @@ const HANDOVER_MAX: Duration = Duration::from_secs(1);
 /// How long it waits for running scrapes. With the default timeout and 15 s slots, another node catches up any that run longer.
 const SCRAPES_MAX: Duration = Duration::from_secs(7);
 /// How long it waits for the last writes. The rest then has a second to reach the disk.
-const FLUSH_MAX: Duration = Duration::from_secs(4);
+const DRAIN_MAX: Duration = Duration::from_secs(4);
 
 /// The latest findings of the leaders that run on this node, by workspace. There are none until a leader has looked at its definitions.
 #[derive(Debug, Default)]
@@ -63,7 +63,7 @@ pub async fn stop(node: &ScraperHandle) {
         let _ = timeout(HANDOVER_MAX, sync::announce_to_all(node)).await;
     }
     let _ = timeout(SCRAPES_MAX, node.scheduler.stop()).await;
-    queue::flush(node, FLUSH_MAX).await;
+    queue::drain(node, DRAIN_MAX).await;
 }
 
 /// Returns a line for each workspace in which jobs of the operator's file have problems, or pools cannot be listed.

@@ -3,7 +3,9 @@
 //! The database charges each target for one batch. So the queue keeps the newest large batch of every target, and large batches displace
 //! no small ones.
 
+use super::flush::{FLUSH_REQUESTS_MAX, FlushRequest};
 use std::collections::{BTreeMap, HashSet, VecDeque};
+use tokio::sync::mpsc;
 
 /// The most batches that are written at once, for one workspace.
 const ROUND_BATCHES_MAX: usize = 1024;
@@ -26,6 +28,8 @@ struct OfWorkspace<T> {
     largest: usize,
     /// The part of `bytes` that is in large batches.
     large_bytes: usize,
+    /// Reaches its writer.
+    flush_requests: mpsc::Sender<FlushRequest>,
 }
 
 impl<T> OfWorkspace<T> {
@@ -69,17 +73,25 @@ impl<T> Backlog<T> {
         self.bytes_max / 8
     }
 
-    /// Returns whether the workspace needs a writer. [`Self::evict`] must follow.
-    pub(super) fn push(&mut self, workspace: &str, batch: Waiting<T>) -> bool {
-        let is_new = !self.workspaces.contains_key(workspace);
+    /// If the workspace needs a writer, returns the requests for it. [`Self::evict`] must follow.
+    pub(super) fn push(&mut self, workspace: &str, batch: Waiting<T>) -> Option<mpsc::Receiver<FlushRequest>> {
+        let mut for_new_writer = None;
         let is_large = batch.bytes > self.small_bytes();
-        let empty = || OfWorkspace { waiting: VecDeque::new(), bytes: 0, largest: 0, large_bytes: 0 };
-        let own = self.workspaces.entry(workspace.to_owned()).or_insert_with(empty);
+        let own = self.workspaces.entry(workspace.to_owned()).or_insert_with(|| {
+            let (flush_requests, receiver) = mpsc::channel(FLUSH_REQUESTS_MAX);
+            for_new_writer = Some(receiver);
+            OfWorkspace { waiting: VecDeque::new(), bytes: 0, largest: 0, large_bytes: 0, flush_requests }
+        });
         own.bytes += batch.bytes;
         own.largest = own.largest.max(batch.bytes);
         own.large_bytes += if is_large { batch.bytes } else { 0 };
         own.waiting.push_back(batch);
-        is_new
+        for_new_writer
+    }
+
+    /// Returns the way to the writer of a workspace, if that has batches.
+    pub(super) fn flush_requests(&self, workspace: &str) -> Option<mpsc::Sender<FlushRequest>> {
+        self.workspaces.get(workspace).map(|own| own.flush_requests.clone())
     }
 
     /// If the pool is overfull, removes an old batch of the workspace that holds the most. One within an equal share loses nothing.
@@ -193,7 +205,7 @@ mod tests {
         assert_eq!(values(&backlog.take("w").0), [10, 21]);
         assert!(backlog.finish("w", 20, Vec::new()));
         assert_eq!(values(&backlog.take("w").0), [11]);
-        assert!(!backlog.push("w", Waiting { target: 3, bytes: 10, value: 30 }), "the writer is still running");
+        assert!(backlog.push("w", Waiting { target: 3, bytes: 10, value: 30 }).is_none(), "the writer is still running");
         assert!(backlog.finish("w", 10, Vec::new()));
         backlog.take("w");
         assert!(!backlog.finish("w", 10, Vec::new()) && backlog.workspaces.is_empty());

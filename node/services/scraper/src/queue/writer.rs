@@ -1,5 +1,6 @@
 //! Writes the batches that wait in memory, and moves them to the spool when they cannot be written.
 
+use super::flush::{FLUSH_REQUESTS_MAX, FlushRequest};
 use super::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, Write, current_workspace, spool, turn};
 use crate::scheduler::TICK_MS;
 use crate::{ScraperHandle, metrics};
@@ -9,9 +10,11 @@ use futures::future::join_all;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Writes are released this long after the scrapes of a tick have started. By then most targets have answered.
+/// Writes are released this long after the scrapes of a tick have started. By then most targets have answered. A flush releases
+/// them earlier.
 const RELEASE_MS: i64 = 50;
 /// How long a node that is cut off gathers batches for one file. A crash loses them.
 const GATHER_MAX: Duration = Duration::from_secs(2);
@@ -28,15 +31,22 @@ struct QueueWriter {
     is_blocked: bool,
     /// The pause before the next round, if that does not wait for a tick.
     pause: Option<Duration>,
+    flush_requests: mpsc::Receiver<FlushRequest>,
+    /// The requests that the current rounds serve.
+    flushing: Vec<FlushRequest>,
 }
 
 /// Writes the batches of a workspace until none is left.
-pub(super) async fn run(node: Arc<ScraperHandle>, workspace: String) {
-    let mut writer = QueueWriter { node, workspace, progressed_at: Instant::now(), is_blocked: false, pause: None };
+pub(super) async fn run(node: Arc<ScraperHandle>, workspace: String, flush_requests: mpsc::Receiver<FlushRequest>) {
+    let progressed_at = Instant::now();
+    let mut writer = QueueWriter { node, workspace, progressed_at, is_blocked: false, pause: None, flush_requests, flushing: Vec::new() };
     loop {
-        let until_release_ms = (RELEASE_MS - writer.node.metadata.time().latest() - 1).rem_euclid(TICK_MS) + 1;
-        sleep(writer.pause.take().unwrap_or(Duration::from_millis(until_release_ms.unsigned_abs()))).await;
+        writer.wait().await;
         let has_work = writer.step().await;
+        // Without a pause, the round has left batches that have had no attempt.
+        if writer.pause != Some(Duration::ZERO) {
+            writer.flushing.clear();
+        }
         metrics::scrapes::set_queue_bytes(&writer.workspace, writer.node.queue.backlog.lock().bytes(&writer.workspace));
         if !has_work {
             return;
@@ -45,6 +55,19 @@ pub(super) async fn run(node: Arc<ScraperHandle>, workspace: String) {
 }
 
 impl QueueWriter {
+    /// Waits for the next round. A flush does not shorten the pause before a retry.
+    async fn wait(&mut self) {
+        if let Some(pause) = self.pause.take() {
+            sleep(pause).await;
+            let requests = std::iter::from_fn(|| self.flush_requests.try_recv().ok());
+            self.flushing.extend(requests.take(FLUSH_REQUESTS_MAX.saturating_sub(self.flushing.len())));
+        } else {
+            let until_release_ms = (RELEASE_MS - self.node.metadata.time().latest() - 1).rem_euclid(TICK_MS) + 1;
+            let requested = self.flush_requests.recv_many(&mut self.flushing, FLUSH_REQUESTS_MAX);
+            let _ = timeout(Duration::from_millis(until_release_ms.unsigned_abs()), requested).await;
+        }
+    }
+
     /// Returns whether batches are left, as do the two kinds of rounds.
     async fn step(&mut self) -> bool {
         if turn::is_cut_off(&self.node) || self.is_closing() {

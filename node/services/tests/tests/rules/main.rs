@@ -7,6 +7,7 @@ mod edits;
 mod evaluation;
 mod memory;
 mod pauses;
+mod scrapes;
 mod takeover;
 
 use alerting::alertmanager::definition::wrap;

@@ -16,11 +16,13 @@ use model::StoreId;
 use model::time::duration;
 use rule_definitions::definition::{Group, Output};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
 
 const TASK_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
+/// Until this long after its slot, an evaluation waits for the scrapes that were answered before it.
+const SCRAPES_WAIT_MS_MAX: i64 = 1_000;
 
 /// The keys of a rule and of its alert, and the bits of the alert's value.
 type AlertValue = ((u64, u64), u64);
@@ -46,7 +48,8 @@ impl Driver {
         let began_ms = leader.now()?;
         self.attempted_ms.get_or_insert(began_ms);
         // Shards do not check the term of a write. This check limits a deposed leader to the slot that it has begun.
-        leader.confirm().await?;
+        let (confirmed, ()) = tokio::join!(leader.confirm(), self.flush_scrapes(began_ms - slot.slot_ms));
+        confirmed?;
         let began = Instant::now();
         let is_repeat = self.may_have_written;
         let may_move = pass.turns.is_empty() && !self.has_many_alerts();
@@ -108,6 +111,14 @@ impl Driver {
         // With the time of an old slot, the alerts could have expired on arrival.
         self.send(if began_ms - slot.slot_ms > LATE_SLOT_MS { Cursor { slot_ms: timing.now_ms, ..slot } } else { slot }).await;
         Ok(())
+    }
+
+    /// Waits until the scrapes that wait for a shared write are stored. A slot that is late enough, as in a replay, does not wait.
+    async fn flush_scrapes(&self, late_ms: i64) {
+        let left_ms = SCRAPES_WAIT_MS_MAX - late_ms.max(0);
+        if let Some(queues) = self.node.scrape_queues.get().and_then(Weak::upgrade).filter(|_| left_ms > 0) {
+            let _ = tokio::time::timeout(duration(left_ms), queues.flush(self.leader.workspace())).await;
+        }
     }
 
     /// Whether the group is evaluated on the leader, which has its alerts and knows how far they may grow.
