@@ -12,8 +12,8 @@ use crate::log::{Level, Log};
 use crate::metrics;
 use alerting::rules::{AlertLoad, Change, LATE_SLOT_MS, SlotTiming};
 use db_client::CallError;
-use model::StoreId;
 use model::time::duration;
+use model::{StoreId, Timestamp};
 use rule_definitions::definition::{Group, Output};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -48,7 +48,7 @@ impl Driver {
         let began_ms = leader.now()?;
         self.attempted_ms.get_or_insert(began_ms);
         // Shards do not check the term of a write. This check limits a deposed leader to the slot that it has begun.
-        let (confirmed, ()) = tokio::join!(leader.confirm(), self.flush_scrapes(began_ms - slot.slot_ms));
+        let (confirmed, waited) = tokio::join!(leader.confirm(), self.flush_scrapes(slot, began_ms));
         confirmed?;
         let began = Instant::now();
         let is_repeat = self.may_have_written;
@@ -102,7 +102,7 @@ impl Driver {
         let stats = evaluated.map(|(index, (rule, result))| (rule.key, takes_part(index).then_some(result.stats))).collect();
         let report = PassReport { slot_ms: cursor.slot_ms, duration: took, stats, values, is_partial: !self.cursors.is_empty() };
         if pass.turns.is_empty() || report.stats.values().any(Option::is_some) {
-            self.overruns = if took > duration(slot.interval_ms) { self.overruns.saturating_add(1) } else { 0 };
+            self.overruns = if waited + took > duration(slot.interval_ms) { self.overruns.saturating_add(1) } else { 0 };
         }
         metrics::observe_iteration(leader.workspace(), took, if has_advanced { missed } else { 0 }, report.stats.values().flatten());
         metrics::count_skipped(leader.workspace(), pass.skipped);
@@ -113,12 +113,15 @@ impl Driver {
         Ok(())
     }
 
-    /// Waits until the scrapes that wait for a shared write are stored. A slot that is late enough, as in a replay, does not wait.
-    async fn flush_scrapes(&self, late_ms: i64) {
-        let left_ms = SCRAPES_WAIT_MS_MAX - late_ms.max(0);
+    /// Waits until the scrapes that wait for a shared write are stored, and returns how long that took. A late slot does not wait.
+    async fn flush_scrapes(&self, slot: Cursor, now_ms: Timestamp) -> Duration {
+        let began = Instant::now();
+        // After an outage the newest slot goes first, so a wait that reached the next one would starve all earlier slots.
+        let left_ms = SCRAPES_WAIT_MS_MAX.min(slot.interval_ms / 2) - (now_ms - slot.slot_ms).max(0);
         if let Some(queues) = self.node.scrape_queues.get().and_then(Weak::upgrade).filter(|_| left_ms > 0) {
             let _ = tokio::time::timeout(duration(left_ms), queues.flush(self.leader.workspace())).await;
         }
+        began.elapsed()
     }
 
     /// Whether the group is evaluated on the leader, which has its alerts and knows how far they may grow.
