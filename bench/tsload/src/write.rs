@@ -38,7 +38,7 @@ pub(crate) struct WriteArgs {
     /// Samples per request
     #[arg(long, default_value = "2000")]
     batch: NonZeroUsize,
-    /// Samples per second over all connections; 0 means as fast as the server accepts them
+    /// Samples per second, divided equally among the connections; 0 means as fast as the server accepts them
     #[arg(long, default_value_t = 0)]
     rate: u64,
     #[command(flatten)]
@@ -123,6 +123,7 @@ impl Sender {
         let mut cursors = vec![Cursor::default(); owned.len()];
         let mut request = Request::default();
         let mut encoder = snap::raw::Encoder::new();
+        let mut own_samples_acked = 0;
         for step in 0..self.data.args.steps {
             self.begin_step(connection, step).await;
             for (first, cursors) in owned.clone().step_by(batch).zip(cursors.chunks_mut(batch)) {
@@ -140,7 +141,10 @@ impl Sender {
                 if is_acked && let Some((path, file)) = &self.acks {
                     writeln!(file.lock(), "{step} {first} {end}").map_err(Error::file(path))?;
                 }
-                self.limit_rate().await;
+                if is_acked {
+                    self.limit_rate(connection, own_samples_acked, request.samples()).await;
+                    own_samples_acked += request.samples();
+                }
             }
         }
         Ok(())
@@ -179,10 +183,13 @@ impl Sender {
         }
     }
 
-    async fn limit_rate(&self) {
+    /// Waits for the next turn of a connection whose last request had `samples`, after `earlier_samples` in those before it.
+    ///
+    /// Each connection has its own schedule, as separate senders do. With a common one, those with a lower latency would displace the others.
+    async fn limit_rate(&self, connection: usize, earlier_samples: u64, samples: u64) {
         if self.args.rate > 0 {
-            let samples_acked = self.totals.lock().samples_acked;
-            let due = self.started + Duration::from_secs_f64(samples_acked as f64 / self.args.rate as f64);
+            let samples_due = earlier_samples * self.progress.len() as u64 + samples * (connection as u64 + 1);
+            let due = self.started + Duration::from_secs_f64(samples_due as f64 / self.args.rate as f64);
             if due > Instant::now() {
                 sleep_until(due).await;
             }
