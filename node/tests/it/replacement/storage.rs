@@ -29,7 +29,10 @@ fn samples_of(days: i64) -> String {
 
 /// Returns the flag with which a server starts on a new snapshot.
 fn snapshot(port: u16) -> String {
-    let (code, body) = request(port, "POST", "/api/v1/admin/tsdb/snapshot", "").unwrap();
+    // The node is ready before it has found that there is nothing to import.
+    let (code, body) = eventually("the import has ended", || {
+        Some(request(port, "POST", "/api/v1/admin/tsdb/snapshot", "").unwrap()).filter(|(_, body)| !body.contains("being imported"))
+    });
     assert_eq!(code, 200, "{body}");
     format!("--storage.tsdb.path=data/snapshots/{}", serde_json::from_str::<Value>(&body).unwrap()["data"]["name"].as_str().unwrap())
 }
