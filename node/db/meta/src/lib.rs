@@ -72,6 +72,10 @@ pub use state::MetaState;
 /// written only once the cluster's own level, that of its oldest binary, has reached it.
 pub const LEVEL: u32 = 12;
 
+/// The lowest feature level at which this binary serves: that of the last release. It writes everything up to this level without asking.
+/// A cluster below it is raised to it first, and has no older binary until then.
+pub const FLOOR: u32 = 12;
+
 /// The level from which on the meta group keeps how far the logs of stores were synced, and a node the addresses of the others.
 pub const LEVEL_SYNCED: u32 = 2;
 

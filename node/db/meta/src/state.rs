@@ -274,6 +274,12 @@ pub struct TokenRecord {
 }
 
 impl MetaState {
+    /// Whether the cluster has reached [`FLOOR`](crate::FLOOR). False for the empty state of a node that has not loaded one yet.
+    #[must_use]
+    pub fn is_at_floor(&self) -> bool {
+        self.level >= crate::FLOOR
+    }
+
     /// The stores that vote in any group: those whose clocks count. One that was replaced stays listed until it is removed, and enough of them
     /// would outnumber the living. O(replicas).
     #[must_use]
