@@ -4,7 +4,7 @@ mod pid_file;
 mod replacement;
 mod rpc_serve;
 
-use crate::rpc::{NodeService, ProbeOnly, probe_reply};
+use crate::rpc::{NodeService, ProbeOnly};
 use crate::services::Services;
 use crate::{metrics, recover};
 use api::access;
@@ -25,7 +25,7 @@ use cluster::copies::Copies;
 use cluster::exposition::Exposition;
 use cluster::identity::{Identity, IdentityError};
 use cluster::peers::Peers;
-use cluster::{bootstrap, duplicates, watch};
+use cluster::{bootstrap, duplicates, floor, watch};
 use control_groups::Machines;
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
@@ -82,6 +82,9 @@ pub enum AppError {
     /// The data directory is a copy of another node's.
     #[error(transparent)]
     Duplicate(#[from] duplicates::StartError),
+    /// Other nodes have a binary that is too old.
+    #[error(transparent)]
+    Floor(#[from] floor::StartError),
     /// The keys of what is stored.
     #[error(transparent)]
     Keys(#[from] KeysError),
@@ -151,9 +154,10 @@ fn run_until_signal(config: Config, stop_on: StopOn, sampler: Option<Box<dyn Sam
         replacement::trial::prepare_directory(&config)?;
         connections::raise_descriptor_limit();
         conditions::log_at_start(&config);
-        // Before anything is written: a wrong key leaves the directory as it is.
+        // Before anything is written: a wrong key or an older node leaves the directory as it is.
         NodeKeys::check(&config.node.data, config.storage.encryption_key_file.as_deref())?;
         let tls = Tls::open(&config)?;
+        floor::check_start(&config, &Peers::dialling(dialer(&System, &tls))).await?;
         let prepared = pid_file::write(&config.node.data).and_then(|()| replacement::size_limit::mark_directory(&config));
         prepared.map_err(|source| AppError::DataDirectory { path: config.node.data.clone(), source })?;
         let _certificates = AbortOnDropHandle::new(tokio::spawn(essential("certificates", tls.clone().watch(hangups.clone()))));
@@ -278,6 +282,10 @@ async fn bind_rpc<H: Host>(config: &mut Config, host: &H, tls: &Tls, dialer: &Di
     Ok(RpcServer::new(listener, tls.rpc.as_ref().map(|rpc| Arc::clone(&rpc.acceptor)), dialer.traffic().clone()))
 }
 
+fn dialer(host: &impl Host, tls: &Tls) -> Dialer {
+    tls.rpc.as_ref().map_or_else(|| host.dialer(), |rpc| rpc.connector.dialer())
+}
+
 /// A node that serves.
 struct Started<L: Listen> {
     node: Arc<ApiHandle>,
@@ -293,15 +301,17 @@ async fn start<H: Host>(
     exposition: Option<Exposition>,
 ) -> Result<Started<H::Listener>, AppError> {
     let mut identity = Identity::open(&config.node.data)?;
-    let dialer = tls.rpc.as_ref().map_or_else(|| host.dialer(), |rpc| rpc.connector.dialer());
+    let dialer = dialer(host, &tls);
     let peers = Peers::dialling(dialer.clone());
     let mut bound = None;
     if identity.membership.is_none() {
         let rpc = bound.insert(bind_rpc(&mut config, host, &tls, &dialer).await?);
         let callers = Arc::default();
         let key_id = NodeKeys::check(&config.node.data, config.storage.encryption_key_file.as_deref())?;
-        let probes = rpc.serve_probes(ProbeOnly { reply: probe_reply(&config, &identity, key_id.clone()), callers: Arc::clone(&callers) });
-        let membership = bootstrap::find_place(&config, &identity, &key_id, &peers, &callers, |reason| shared.waiting(reason)).await;
+        let reply = bootstrap::probe_reply(&config, &identity, key_id.clone());
+        let probes = rpc.serve_probes(ProbeOnly { reply, callers: Arc::clone(&callers) });
+        let found = bootstrap::find_place(&config, &identity, &key_id, &peers, &callers, |reason| shared.waiting(reason)).await;
+        let membership = found.map_err(floor::StartError::OldNodes)?;
         tracing::info!(store = membership.store_id, founding = !membership.founders.is_empty(), "cluster membership established");
         Copies::begin(&config, &membership)?;
         identity.membership = Some(membership);

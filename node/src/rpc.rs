@@ -46,7 +46,7 @@ impl NodeService {
         Self { node }
     }
 
-    /// As [`Self::identify`], and refuses a store that was declared lost, and a second process of a store.
+    /// As [`Self::identify`], and refuses a store that was declared lost, a second process of a store, and a binary that is too old.
     #[allow(clippy::result_large_err)]
     fn admit<T>(&self, request: &Request<T>, header: fn(&T) -> Option<&Header>) -> Result<Duration, Status> {
         let left = self.identify(&Remote::of(request), header(request.get_ref()))?;
@@ -98,15 +98,14 @@ impl NodeService {
         })
     }
 
-    /// Refuses a joining node that lacks a key of the cluster. A node before feature level 11 names none.
+    /// Refuses a joining node that lacks a key of the cluster.
     #[allow(clippy::result_large_err)]
-    fn check_key(&self, key_id: Option<&str>) -> Result<(), Status> {
+    fn check_key(&self, offered: &str) -> Result<(), Status> {
         let keys = self.node.storage().keys();
         let meta = self.node.cluster().meta().get();
         if keys.differs_from_cluster(&meta) {
             return Err(Status::unavailable("this member does not have the cluster's key; join through another"));
         }
-        let Some(offered) = key_id else { return Ok(()) };
         let mut required = meta.required_keys();
         required.insert(keys.cluster_key_id(&meta));
         if required.iter().all(|id| offered.split(',').any(|offered| offered == id)) {
@@ -141,7 +140,7 @@ impl NodeRpc for NodeService {
     type StreamMetaStream = BoxStream<'static, Result<MetaPiece, Status>>;
 
     async fn probe(&self, _: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
-        Ok(Response::new(probe_reply(
+        Ok(Response::new(bootstrap::probe_reply(
             self.node.cluster().config(),
             &self.node.cluster().identity(),
             self.node.storage().keys().ids().join(","),
@@ -165,10 +164,11 @@ impl NodeRpc for NodeService {
         // Who joins has no id yet, and may know no node but this one. Members find the leader by themselves, so nothing goes in circles.
         if request.header.as_ref().is_some_and(|header| header.from_store == 0) {
             // Until the first initial member has registered, the meta group would give this node the ID of that member.
-            if self.node.cluster().meta().get().stores.is_empty() {
-                return Err(Status::unavailable("the initial members of the cluster have not registered yet"));
+            // The level rises after that, and only then refuses older binaries.
+            if !self.node.cluster().meta().get().is_at_floor() {
+                return Err(Status::unavailable("the members of the cluster have not registered yet"));
             }
-            self.check_key(request.key_id.as_deref())?;
+            self.check_key(request.key_id())?;
             let answer = meta_client::propose(self.node.cluster(), command).await.map_err(|e| Status::unavailable(e.to_string()))?;
             return Ok(Response::new(ProposeMetaReply { response: answer.encode(), store_id: self.node.cluster().store_id().0 }));
         }
@@ -341,22 +341,6 @@ impl NodeRpc for NodeService {
         self.admit(&request, |request| request.header.as_ref())?;
         let RulesRequest { workspace, payload, .. } = request.get_ref();
         Ok(Response::new(RulesReply { payload: rules::group::serve_remote(self.node.rules(), workspace, payload).await }))
-    }
-}
-
-/// What this node tells one that founds or joins.
-#[must_use]
-pub fn probe_reply(config: &base::config::Config, identity: &cluster::identity::Identity, key_id: String) -> ProbeReply {
-    let membership = identity.membership.as_ref();
-    ProbeReply {
-        address: config.rpc.advertise_address.to_string(),
-        cluster_name: config.cluster.name.clone(),
-        key_id: Some(key_id),
-        initial_nodes: bootstrap::initial_nodes(config),
-        incarnation: identity.incarnation.clone(),
-        initialised: membership.is_some(),
-        cluster_id: membership.and_then(|m| m.cluster_id.clone()).unwrap_or_default(),
-        founders: membership.map(|m| m.founders.clone().into_iter().collect()).unwrap_or_default(),
     }
 }
 

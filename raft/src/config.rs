@@ -144,8 +144,7 @@ impl Default for RaftConfig {
 
 impl RaftConfig {
     /// Returns the settings of one group. Timers are most of an awake group's cost, so only a bounded number of groups get short ones.
-    /// The choice depends on the ID alone, so all replicas of a group make the same one. A follower that uses the configured timers for
-    /// every group, as older binaries do, waits six intervals and so never misses the slower heartbeats.
+    /// The choice depends on the ID alone, so all replicas of a group make the same one.
     pub(crate) fn for_group(&self, shard: ShardId) -> Self {
         if shard <= FAST_GROUP_MAX {
             return self.clone();
@@ -231,9 +230,5 @@ mod tests {
         assert_eq!(timers(250, ShardId(65)), [750, 1000, 1500]);
         assert_eq!(timers(500, ShardId(65)), [750, 1000, 2000]);
         assert_eq!(timers(1000, ShardId(65)), [1000, 2000, 4000]);
-        for heartbeat_ms in [50, 100, 250, 300, 5000] {
-            let ([slow, ..], [_, min, max]) = (timers(heartbeat_ms, ShardId(65)), timers(heartbeat_ms, ShardId(1)));
-            assert!(2 * slow <= min + max, "an older follower would start elections at {heartbeat_ms} ms");
-        }
     }
 }

@@ -312,12 +312,12 @@ pub enum HelloError {
     /// The peer is [fenced](crate::Identity::fence).
     #[error("store {0} was declared lost")]
     Fenced(StoreId),
-    /// The peer is a second process of a store, or may be one.
+    /// The [screen](crate::Identity::screen_peers) refuses the peer.
     #[error("store {store} is refused: {reason}")]
-    Duplicate {
+    Screened {
         /// The store that it claims to be.
         store: StoreId,
-        /// Why it is not taken for that store.
+        /// Why.
         reason: String,
     },
     /// The peer is not the store that was dialled.
@@ -383,9 +383,6 @@ pub enum TransportError {
         /// Its reason.
         reason: String,
     },
-    /// The peer does not serve the request: it runs an older version, or is only starting.
-    #[error("store {0} does not serve this request")]
-    UnknownRequest(StoreId),
 }
 
 /// What a state machine reports when it cannot go on. The group stops and, unless only this replica is concerned, the process with it.

@@ -34,7 +34,7 @@ pub(crate) use announce::Announcer;
 pub use dial::{Dialer, Target, Wire, connect_tcp, limit_stalls};
 pub use direct::{Direct, Purpose};
 pub use gather::Arrived;
-pub use hello::{Identity, PROTOCOL_MAX, PROTOCOL_MIN, Proven};
+pub use hello::{Identity, PROTOCOL_MAX, PROTOCOL_MIN, Proven, Side};
 pub use inbox::Inbox;
 pub(crate) use mux::Mux;
 pub(crate) use peer::PeerFactory;

@@ -118,11 +118,7 @@ async fn pass(senders: &Senders, transport: &Arc<dyn Transport>, request: &Outgo
 
 /// What the receiver holds of the snapshot that the header announces.
 async fn ask(transport: &Arc<dyn Transport>, store: StoreId, header: &SnapshotHeader) -> Result<SnapshotTrailer, TransportError> {
-    match transport.snapshot_held(store, header.clone(), HELD_TIMEOUT).await {
-        // It runs an older version, which takes every snapshot whole.
-        Err(TransportError::UnknownRequest(_)) => Ok(SnapshotTrailer::default()),
-        held => held,
-    }
+    transport.snapshot_held(store, header.clone(), HELD_TIMEOUT).await
 }
 
 /// The same once the receiver answers, a moment from now at the earliest.

@@ -1,7 +1,7 @@
 //! A network in memory: every store's inbox under its id, each direction between two stores can be cut or slowed.
 
 use crate::error::{HelloError, TransportError};
-use crate::transport::gather::{batches, frames};
+use crate::transport::gather::batches;
 use crate::transport::{Arrived, Connection, FRAMES_WAITING_MAX, Identity, Inbox, Lane, Transport, in_time};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
@@ -45,7 +45,6 @@ struct State {
     snapshot_blocks: HashMap<StoreId, u64>,
     /// Which of them is damaged on its way.
     damaged_block: Option<u64>,
-    is_old: bool,
 }
 
 /// The wire between all stores of a test.
@@ -149,11 +148,6 @@ impl MemoryNetwork {
         self.state.lock().snapshot_blocks.get(&store).copied().unwrap_or_default()
     }
 
-    /// From now on no store knows requests that the first version did not have.
-    pub fn forget_new_requests(&self) {
-        self.state.lock().is_old = true;
-    }
-
     /// Read barrier requests delivered so far.
     #[must_use]
     pub fn barrier_count(&self) -> u64 {
@@ -216,7 +210,18 @@ impl MemoryNetwork {
                 Ok(message)
             }
         });
-        (sender, frames(Vec::new(), messages.boxed()))
+        let (arrived, receiver) = mpsc::channel(FRAMES_WAITING_MAX);
+        tokio::spawn(async move {
+            let mut messages = messages.boxed();
+            while let Some(Ok(message)) = messages.next().await {
+                for frame in message.frames {
+                    if arrived.send(frame.into()).await.is_err() {
+                        return;
+                    }
+                }
+            }
+        });
+        (sender, receiver)
     }
 
     fn count(&self, from: StoreId, to: StoreId, frames: usize) {
@@ -325,9 +330,6 @@ impl Transport for MemoryTransport {
         let (network, from) = (Arc::clone(&self.network), self.identity.store());
         async move {
             let inbox = network.inbox(from, to)?;
-            if network.state.lock().is_old {
-                return Err(TransportError::UnknownRequest(to));
-            }
             in_time(to, timeout, inbox.snapshot_held(header)).await
         }
         .boxed()

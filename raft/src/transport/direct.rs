@@ -6,8 +6,7 @@
 //! both:    (length u32be | message)*
 //! ```
 //!
-//! They share the port with gRPC, whose first byte differs. A server that knows only gRPC answers with something else or closes the
-//! connection, and the client then uses gRPC.
+//! They share the port with gRPC, whose first byte differs.
 
 use super::{Dialer, Wire};
 use bytes::Bytes;
@@ -55,19 +54,25 @@ impl Direct {
     /// The first byte that a client sends.
     pub const FIRST_BYTE: u8 = PREFACE[0];
 
-    /// Connects to `host:port`. Returns `None` if the server does not accept direct connections. The caller sets the timeout.
+    /// Connects to `host:port`. The caller sets the timeout.
     ///
     /// # Errors
-    /// The server cannot be reached.
-    pub async fn open(dialer: &Dialer, address: &str, store: Option<StoreId>, purpose: Purpose) -> io::Result<Option<Self>> {
+    /// The server cannot be reached, or does not accept the connection.
+    pub async fn open(dialer: &Dialer, address: &str, store: Option<StoreId>, purpose: Purpose) -> io::Result<Self> {
         let uri = format!("http://{address}").parse().map_err(io::Error::other)?;
-        Ok(Self::start(dialer.connect(&uri, store).await?, purpose).await)
+        Self::start(dialer.connect(&uri, store).await?, purpose).await
     }
 
-    pub(super) async fn start(mut wire: Box<dyn Wire>, purpose: Purpose) -> Option<Self> {
-        wire.write_all(&[PREFACE, &[purpose as u8]].concat()).await.ok()?;
-        wire.flush().await.ok()?;
-        (wire.read_u8().await.ok()? == ACCEPTED).then(|| Self::new(wire, purpose))
+    pub(super) async fn start(mut wire: Box<dyn Wire>, purpose: Purpose) -> io::Result<Self> {
+        wire.write_all(&[PREFACE, &[purpose as u8]].concat()).await?;
+        wire.flush().await?;
+        match wire.read_u8().await? {
+            ACCEPTED => Ok(Self::new(wire, purpose)),
+            _ => Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the port answers with another protocol; a proxy must pass it on as plain TCP",
+            )),
+        }
     }
 
     /// Accepts a connection whose first byte, still unread, is [`Direct::FIRST_BYTE`].

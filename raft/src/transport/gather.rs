@@ -3,7 +3,7 @@
 //! A frame says how long it may wait for company. One that may not takes those that wait along. The end of an exchange only frees a
 //! little memory at the peer, so it waits for the next frame however long that takes.
 
-use super::{FRAMES_WAITING_MAX, MESSAGE_BYTES_TARGET};
+use super::MESSAGE_BYTES_TARGET;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use proto::raft::frame::Body;
@@ -84,26 +84,6 @@ async fn gather(first: Frame, frames: &mut mpsc::Receiver<Frame>) -> (Vec<Frame>
         until = until.into_iter().chain(due(&next)).min();
         batch.push(next);
     }
-}
-
-/// Takes messages apart, `first` before them, until the stream fails or ends or nobody listens.
-pub(crate) fn frames<E: Send>(
-    mut first: Vec<Frame>,
-    mut messages: impl Stream<Item = Result<Frames, E>> + Send + Unpin + 'static,
-) -> mpsc::Receiver<Arrived> {
-    let (sender, receiver) = mpsc::channel(FRAMES_WAITING_MAX);
-    tokio::spawn(async move {
-        loop {
-            for frame in std::mem::take(&mut first) {
-                if sender.send(frame.into()).await.is_err() {
-                    return;
-                }
-            }
-            let Some(Ok(message)) = messages.next().await else { return };
-            first = message.frames;
-        }
-    });
-    receiver
 }
 
 #[cfg(test)]

@@ -2,7 +2,6 @@
 
 use crate::error::HelloError;
 use crate::metrics;
-use futures::{Stream, StreamExt};
 use model::StoreId;
 use parking_lot::RwLock;
 use proto::raft::Hello;
@@ -26,12 +25,21 @@ struct Inner {
     screen: OnceLock<Screen>,
 }
 
-type CheckProcess = dyn Fn(StoreId, &str) -> Result<(), String> + Send + Sync;
+/// The part that a peer has in a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    /// It has dialled this store.
+    Caller,
+    /// This store has dialled it.
+    Callee,
+}
 
-/// The description of this process, and the check of those of callers.
+type CheckPeer = dyn Fn(&Hello, Side) -> Result<(), String> + Send + Sync;
+
+/// The description of this process, and the check of peers.
 struct Screen {
     process: String,
-    check: Box<CheckProcess>,
+    check: Box<CheckPeer>,
 }
 
 impl fmt::Debug for Screen {
@@ -108,9 +116,9 @@ impl Identity {
         Ok(())
     }
 
-    /// Describes this process as `process` in every hello, and refuses the callers for whose store and description `check` returns a
-    /// reason. Only the first call has an effect.
-    pub fn screen_callers(&self, process: String, check: impl Fn(StoreId, &str) -> Result<(), String> + Send + Sync + 'static) {
+    /// Describes this process as `process` in every hello, and refuses the peers for whose hello `check` returns a reason. Only the first
+    /// call has an effect.
+    pub fn screen_peers(&self, process: String, check: impl Fn(&Hello, Side) -> Result<(), String> + Send + Sync + 'static) {
         self.0.screen.get_or_init(|| Screen { process, check: Box::new(check) });
     }
 
@@ -129,12 +137,6 @@ impl Identity {
     #[must_use]
     pub fn fenced(&self) -> BTreeSet<StoreId> {
         self.0.fenced.read().clone()
-    }
-
-    /// Ends a stream of messages from `store` once that store is fenced.
-    pub(super) fn until_fenced<S: Stream>(&self, store: StoreId, messages: S) -> impl Stream<Item = S::Item> + use<S> {
-        let identity = self.clone();
-        messages.take_while(move |_| std::future::ready(!identity.is_fenced(store)))
     }
 
     /// What we say first.
@@ -171,8 +173,9 @@ impl Identity {
             });
         }
         let actual = StoreId(theirs.store_id);
-        if let Some(screen) = self.0.screen.get().filter(|_| expected.is_none()) {
-            (screen.check)(actual, &theirs.process).map_err(|reason| HelloError::Duplicate { store: actual, reason })?;
+        if let Some(screen) = self.0.screen.get() {
+            let side = if expected.is_some() { Side::Callee } else { Side::Caller };
+            (screen.check)(theirs, side).map_err(|reason| HelloError::Screened { store: actual, reason })?;
         }
         match expected {
             Some(expected) if expected != actual => Err(HelloError::Store { expected, actual }),
@@ -212,13 +215,10 @@ mod tests {
         assert_eq!(refusal.to_string(), "the certificate is of store 3, but the peer claims to be 2");
     }
 
-    #[tokio::test]
-    async fn c12_a_fenced_store_is_refused_on_new_and_open_connections() {
+    #[test]
+    fn c12_a_fenced_store_is_refused() {
         let (ours, lost) = (identity(1, &[7]), StoreId(2));
-        let mut open = ours.until_fenced(lost, futures::stream::iter([1, 2]));
-        assert_eq!(open.next().await, Some(1));
         ours.fence([lost]);
-        assert_eq!(open.next().await, None);
         assert_eq!(ours.check(&identity(2, &[7]).hello(), None), Err(HelloError::Fenced(lost)));
         assert_eq!(ours.check(&identity(3, &[7]).hello(), None), Ok(StoreId(3)));
     }

@@ -1,22 +1,20 @@
-//! The transport of production. Frames use a [`Direct`] connection if the peer accepts one, and everything else uses gRPC.
+//! The transport of production. Frames use a [`Direct`] connection, and everything else uses gRPC.
 
-use super::gather::{Boxed, batches, frames};
-use super::{Connection, Dialer, Direct, FRAMES_WAITING_MAX, Identity, Lane, Purpose, Transport, direct_lane, in_time};
+use super::gather::Boxed;
+use super::{Connection, Dialer, Direct, Identity, Lane, Purpose, Transport, direct_lane, in_time};
 use crate::error::{HelloError, TransportError};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use model::{StoreId, limits};
 use parking_lot::{Mutex, RwLock};
-use proto::raft::frame::Body;
 use proto::raft::raft_transport_client::RaftTransportClient;
-use proto::raft::{Block, Frame, HibernateAnswer, HibernateRequest, ReadBarrierAnswer, ReadBarrierRequest};
+use proto::raft::{Block, HibernateAnswer, HibernateRequest, ReadBarrierAnswer, ReadBarrierRequest};
 use proto::raft::{SnapshotAck, SnapshotHeader, SnapshotTrailer};
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc;
 use tonic::transport::{Channel, Endpoint};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -119,7 +117,6 @@ fn failed(store: StoreId, status: &tonic::Status) -> TransportError {
     match status.code() {
         tonic::Code::FailedPrecondition => TransportError::Rejected { store, reason: status.message().to_owned() },
         tonic::Code::DeadlineExceeded => TransportError::Timeout(store),
-        tonic::Code::Unimplemented => TransportError::UnknownRequest(store),
         _ => unreachable(store, &describe(status)),
     }
 }
@@ -127,28 +124,8 @@ fn failed(store: StoreId, status: &tonic::Status) -> TransportError {
 async fn connect(inner: Arc<Inner>, store: StoreId, lane: Lane) -> Result<Connection, TransportError> {
     let (address, purpose) = (inner.address(store)?, if lane == Lane::Control { Purpose::Control } else { Purpose::Log });
     let opened = in_time(store, CONNECT_TIMEOUT, Direct::open(&inner.dialer, &address, Some(store), purpose)).await?;
-    match opened.map_err(|error| unreachable(store, &error))? {
-        Some(direct) => in_time(store, CONNECT_TIMEOUT, direct_lane::greet(direct, &inner.identity, store)).await?,
-        None => pipe(inner, store, lane).await,
-    }
-}
-
-/// Opens a lane as a gRPC stream, for a peer that runs an older version.
-async fn pipe(inner: Arc<Inner>, store: StoreId, lane: Lane) -> Result<Connection, TransportError> {
-    let mut client = inner.client(store, lane)?;
-    let (outgoing, queue) = mpsc::channel(FRAMES_WAITING_MAX);
-    let hello = Frame { body: Some(Body::Hello(inner.identity.hello())), ..Frame::default() };
-    outgoing.send(hello).await.map_err(|error| unreachable(store, &error))?;
-    let opened = in_time(store, CONNECT_TIMEOUT, client.pipe(batches(queue))).await?;
-    let mut answers = opened.map_err(|status| failed(store, &status))?.into_inner();
-    let first = in_time(store, CONNECT_TIMEOUT, answers.message()).await?;
-    let first = first.map_err(|status| failed(store, &status))?.unwrap_or_default();
-    let mut rest = first.frames.into_iter();
-    let Some(Frame { body: Some(Body::Hello(theirs)), .. }) = rest.next() else {
-        return Err(TransportError::Hello { store, source: HelloError::Missing });
-    };
-    inner.identity.check(&theirs, Some(store)).map_err(|source| TransportError::Hello { store, source })?;
-    Ok(Connection { outgoing, incoming: frames(rest.collect(), inner.identity.until_fenced(store, answers)) })
+    let direct = opened.map_err(|error| unreachable(store, &error))?;
+    in_time(store, CONNECT_TIMEOUT, direct_lane::greet(direct, &inner.identity, store)).await?
 }
 
 /// One question and its answer, beside the streams.
@@ -177,6 +154,8 @@ impl Transport for TonicTransport {
     fn send_snapshot(&self, to: StoreId, blocks: BoxStream<'static, Block>) -> BoxFuture<'static, Result<SnapshotAck, TransportError>> {
         let inner = Arc::clone(&self.inner);
         async move {
+            // The request has only the hello of its sender. A receiver that this store would refuse must not get it.
+            drop(connect(Arc::clone(&inner), to, Lane::Log).await?);
             let answer = inner.client(to, Lane::Bulk)?.snapshot(Boxed(blocks)).await;
             answer.map(tonic::Response::into_inner).map_err(|status| failed(to, &status))
         }

@@ -1,16 +1,12 @@
 //! The tonic service: greets, then hands everything to the inbox.
 
-use super::gather::{batches, frames};
-use super::{Connection, FRAMES_WAITING_MAX, Inbox, Remote};
+use super::{Inbox, Remote};
 use futures::StreamExt;
-use futures::stream::BoxStream;
 use model::{StoreId, limits};
 use proto::raft::block::Body as Content;
-use proto::raft::frame::Body;
 use proto::raft::raft_transport_server::{RaftTransport, RaftTransportServer};
-use proto::raft::{Block, Frame, Frames, Hello, HibernateAnswer, HibernateRequest, ReadBarrierAnswer, ReadBarrierRequest};
+use proto::raft::{Block, Hello, HibernateAnswer, HibernateRequest, ReadBarrierAnswer, ReadBarrierRequest};
 use proto::raft::{SnapshotAck, SnapshotHeader, SnapshotTrailer};
-use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 
 /// Serves the transport of one process.
@@ -38,27 +34,6 @@ impl RaftService {
 
 #[tonic::async_trait]
 impl RaftTransport for RaftService {
-    type PipeStream = BoxStream<'static, Result<Frames, Status>>;
-
-    async fn pipe(&self, request: Request<Streaming<Frames>>) -> Result<Response<Self::PipeStream>, Status> {
-        let remote = Remote::of(&request);
-        let mut messages = request.into_inner();
-        let mut first = messages.message().await?.unwrap_or_default().frames.into_iter();
-        let hello = match first.next().and_then(|frame| frame.body) {
-            Some(Body::Hello(hello)) => Some(hello),
-            _ => None,
-        };
-        self.check(hello.as_ref(), &remote)?;
-        let messages = self.inbox.identity().until_fenced(StoreId(hello.map_or(0, |hello| hello.store_id)), messages);
-        let (outgoing, answers) = mpsc::channel(FRAMES_WAITING_MAX);
-        let ours = Frame { body: Some(Body::Hello(self.inbox.identity().hello())), ..Frame::default() };
-        outgoing.send(ours).await.map_err(|_| Status::internal("connection queue closed"))?;
-        let connection = Connection { outgoing, incoming: frames(first.collect(), messages) };
-        let inbox = self.inbox.clone();
-        tokio::spawn(async move { inbox.serve(connection).await });
-        Ok(Response::new(batches(answers).map(Ok).boxed()))
-    }
-
     async fn snapshot(&self, request: Request<Streaming<Block>>) -> Result<Response<SnapshotAck>, Status> {
         let remote = Remote::of(&request);
         let blocks = request.into_inner().map(move |block| {

@@ -176,14 +176,6 @@ async fn transfer_begins_anew_with_the_next_checkpoint_once_the_log_behind_the_o
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn store_of_an_older_version_takes_the_whole() {
-    let cluster = TestCluster::start(2, fast_config()).await.unwrap();
-    cluster.network.forget_new_requests();
-    start_transfer(&cluster).await;
-    assert_eq!(caught_up(&cluster).await, 3 + ROWS);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn c16_snapshot_being_sent_holds_the_log_only_while_there_is_room() {
     const MIB: u64 = 1 << 20;
     let cluster = broken_off().await;

@@ -1,10 +1,10 @@
-//! The transport of production, over loopback. These servers speak only gRPC, as older versions do, so clients fall back to it.
+//! The transport of production, over loopback.
 
 use bytes::Bytes;
-use futures::FutureExt;
+use futures::{FutureExt, StreamExt};
 use model::clock::SystemClock;
 use model::{ReplicaId, ShardId, StoreId, WorkspaceId, limits};
-use raft::testing::{Disk, KvMachine, steady_config};
+use raft::testing::{Disk, KvMachine, serve, steady_config};
 use raft::transport::{self, Dialer, Lane, Wire};
 use raft::{Group, GroupSpec, Groups, Identity, RocksEngine, RocksOptions, TonicTransport, Transport, TransportError};
 use std::sync::Arc;
@@ -49,8 +49,7 @@ async fn start(store: u64, listener: TcpListener, peers: &[(u64, String)]) -> No
     for (peer, address) in peers {
         groups.set_peer(StoreId(*peer), address);
     }
-    let service = transport::server(groups.inbox());
-    tokio::spawn(tonic::transport::Server::builder().serve_with_incoming(service, TcpListenerStream::new(listener)));
+    tokio::spawn(serve(groups.inbox(), TcpListenerStream::new(listener).boxed()));
     let disk = Disk::new();
     let machine = KvMachine::open(&disk);
     let spec = GroupSpec { shard: SHARD, replica: ReplicaId(store), workspace: WorkspaceId::new("w"), is_new: true };
@@ -187,4 +186,19 @@ async fn pitfall_09_another_store_under_a_known_address_is_refused() {
     let refusal = peer.connect(StoreId(7), Lane::Log).await.unwrap_err();
     assert!(matches!(refusal, TransportError::Hello { store: StoreId(7), .. }), "{refusal}");
     assert!(refusal.to_string().contains("expected 7, reached 1"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn c12_a_callee_that_the_screen_refuses_gets_no_lane_and_no_snapshot() {
+    let (listener, address) = listen().await;
+    let _node = start(1, listener, &[]).await;
+    let choosy = identity(2, b"one");
+    choosy.screen_peers(String::new(), |hello, side| Err(format!("{side:?} has version {}", hello.binary_version)));
+    let peer = TonicTransport::new(choosy);
+    peer.set_peer(StoreId(1), &address);
+    let lane = peer.connect(StoreId(1), Lane::Log).await.unwrap_err();
+    let snapshot = peer.send_snapshot(StoreId(1), futures::stream::empty().boxed()).await.unwrap_err();
+    for refusal in [lane, snapshot] {
+        assert!(refusal.to_string().contains("store 1 is refused: Callee has version test"), "{refusal}");
+    }
 }

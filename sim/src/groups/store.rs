@@ -9,7 +9,7 @@ use crate::watch::Watch;
 use bytes::{BufMut, BytesMut};
 use model::{Clock, ReplicaId, ShardId, StoreId, WorkspaceId};
 use parking_lot::Mutex;
-use raft::transport::server;
+use raft::testing::serve;
 use raft::{
     FatalHandler, Group, GroupSpec, Groups, Identity, LogEngine, LossCause, LostReplica, MembershipError, ProposeError, RaftConfig,
     StateMachine, TonicTransport,
@@ -160,8 +160,7 @@ impl Store {
             groups.set_peer(*peer, &format!("{}:{RPC_PORT}", host_of(*peer)));
         }
         let listener = network::listen(RPC_PORT).await?;
-        let service = server(groups.inbox());
-        tokio::spawn(tonic::transport::Server::builder().serve_with_incoming(service, network::incoming(listener)));
+        tokio::spawn(serve(groups.inbox(), network::incoming(listener)));
         tokio::spawn(hibernation(Arc::clone(&groups)));
         let shards: Vec<ShardId> = self.placed.lock().keys().copied().collect();
         for shard in shards {

@@ -8,7 +8,7 @@ use crate::http::asker::{OverTls, Pause};
 use crate::http::encoding;
 use crate::http::error::plain;
 use crate::replacement::changes::missing_flag;
-use crate::routes::{self, Endpoint, PrometheusEndpoint, ReadEndpoint, Route};
+use crate::routes::{self, ClusterEndpoint, Endpoint, PrometheusEndpoint, ReadEndpoint, RecoveryEndpoint, Route};
 use crate::{ApiHandle, health, metrics, otlp};
 use axum::Router;
 use axum::body::Body;
@@ -19,6 +19,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, on, options};
 use base::config::{Changes, CorsOrigin, TlsMode};
 use base::span::{self, TraceParent};
+use cluster::health::NotReady;
 use futures::future::Either;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
@@ -162,10 +163,28 @@ async fn answer(shared: Shared, route: &'static Route, Path(path): PathValues, r
     if let Endpoint::Otlp(transport) = route.endpoint { otlp::finish(transport, &headers, response).await } else { response }
 }
 
+/// Returns why the node cannot answer this route yet, or any longer. Handlers can rely on the [floor](meta::FLOOR), except those that an
+/// operator needs to reach it.
+fn obstacle(node: &ApiHandle, route: &Route) -> Option<String> {
+    let meta = node.cluster().meta().get();
+    let precedes_floor = matches!(
+        route.endpoint,
+        Endpoint::Cluster(ClusterEndpoint::ClusterStatus | ClusterEndpoint::ClusterNodes)
+            | Endpoint::Recovery(RecoveryEndpoint::PlanRecovery | RecoveryEndpoint::Recover)
+    );
+    if route.before_ready {
+        None
+    } else if node.cluster().is_shutting_down() || meta.cluster_id.is_none() {
+        Some("the node is not yet part of a cluster, or is leaving it".to_owned())
+    } else {
+        (!meta.is_at_floor() && !precedes_floor).then(|| NotReady::BelowFloor { level: meta.level }.to_string())
+    }
+}
+
 /// Checks readiness, origin and access, calls the handler, and records the request in the audit log.
 async fn admit(node: &Arc<ApiHandle>, route: &'static Route, path: &HashMap<String, String>, request: Request<Body>) -> Response {
-    if !route.before_ready && (node.cluster().is_shutting_down() || node.cluster().meta().get().cluster_id.is_none()) {
-        return health::not_ready(node, "the node is not yet part of a cluster, or is leaving it");
+    if let Some(reason) = obstacle(node, route) {
+        return health::not_ready(node, &reason);
     }
     if !node.gate().is_on()
         && let Some(name) = host::foreign_name(&node.cluster().config().web, &request)

@@ -5,12 +5,12 @@
 //! the founders. A node whose disk was lost meets founders that counted another disk, and joins under a new store id.
 
 use super::identity::{Identity, Membership};
+use crate::floor::{self, OldNodes};
 use crate::meta_client::store_report;
 use crate::peers::{Peers, header, request};
 use base::config::Config;
-use futures::future::join_all;
 use meta::{MetaCommand, MetaResponse};
-use proto::node::{ProbeReply, ProbeRequest, ProposeMetaRequest};
+use proto::node::{ProbeReply, ProposeMetaRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -40,12 +40,12 @@ impl Callers {
 /// What one of the initial nodes answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// The address that it advertises. Empty if its version does not report it.
+    /// The address that it advertises.
     pub address: String,
-    /// Its `--cluster.name`. Empty if its version does not report it.
+    /// Its `--cluster.name`.
     pub cluster_name: String,
-    /// The IDs of its keys, separated by commas, and empty without a key file. `None` if its version does not report it.
-    pub key_id: Option<String>,
+    /// The IDs of its keys, separated by commas, and empty without a key file.
+    pub key_id: String,
     /// Its own `--initial-nodes`, sorted.
     pub initial_nodes: Vec<String>,
     /// Names its disk.
@@ -89,13 +89,13 @@ pub fn decide(own_address: &str, own_incarnation: &str, initial_nodes: &[String]
     if !missing.is_empty() {
         return Decision::Wait { reason: format!("waiting for {}", missing.join(", ")) };
     }
-    let own_key = answers.get(own_address).and_then(|own| own.as_ref()?.key_id.as_deref());
+    let own_key = answers.get(own_address).and_then(Option::as_ref).map_or("", |own| &own.key_id);
     for (address, answer) in answers.iter().filter_map(|(address, answer)| Some((address, answer.as_ref()?))) {
         // An outdated DNS record can lead to another initial member, whose disk must not be recorded under this address.
-        if !answer.address.is_empty() && answer.address != *address {
+        if answer.address != *address {
             return Decision::Wait { reason: format!("{address} is answered by the node that advertises {}", answer.address) };
         }
-        if let Some(reason) = own_key.zip(answer.key_id.as_deref()).and_then(|(own, theirs)| key_difference(own, address, theirs)) {
+        if let Some(reason) = key_difference(own_key, address, &answer.key_id) {
             return Decision::Wait { reason: format!("refusing to bootstrap: {reason}") };
         }
         if answer.initial_nodes != initial_nodes {
@@ -120,16 +120,12 @@ pub fn key_difference(own: &str, other: &str, theirs: &str) -> Option<String> {
     (own != theirs).then(|| format!("{other} has {}, and this node has {}; {remedy}", describe(theirs), describe(own)))
 }
 
-fn is_other_cluster(own_name: &str, their_name: &str) -> bool {
-    !their_name.is_empty() && their_name != own_name
-}
-
 /// Treats the members of a cluster with another name as unreachable, and describes the first of them. The node keeps asking, because the
 /// cause may be an outdated DNS record.
 fn ignore_other_clusters(name: &str, own: &str, incarnation: &str, answers: &mut BTreeMap<String, Option<Answer>>) -> Option<String> {
     let is_foreign = |answer: &mut Answer| {
         let counts_us = answer.founders.get(own).is_some_and(|counted| counted == incarnation);
-        answer.initialised && !counts_us && is_other_cluster(name, &answer.cluster_name)
+        answer.initialised && !counts_us && answer.cluster_name != name
     };
     let mut first = None;
     for (address, answer) in answers {
@@ -156,18 +152,23 @@ pub fn initial_nodes(config: &Config) -> Vec<String> {
 }
 
 /// RPC addresses of other nodes that are known before any has answered: the configured ones, and those remembered from before the start, since
-/// all that were configured may be gone. The addresses of the founders count only until others are remembered: after a move, they may
-/// lead to a copy of this cluster.
+/// all that were configured may be gone.
 #[must_use]
 pub fn known_nodes(config: &Config, identity: &Identity) -> BTreeSet<String> {
-    let remembered = identity.membership.iter().flat_map(|Membership { founders, peers, .. }| {
-        founders.keys().filter(move |_| peers.is_empty() && founders.len() > 1).chain(peers)
-    });
     let own = config.rpc.advertise_address.to_string();
-    remembered.cloned().chain(initial_nodes(config)).filter(|address| *address != own).collect()
+    identity.membership.iter().flat_map(remembered_nodes).chain(initial_nodes(config)).filter(|address| *address != own).collect()
+}
+
+/// RPC addresses of the members at the last stop. Those of the founders count only until others are remembered: after a move, they may
+/// lead to a copy of this cluster.
+pub(crate) fn remembered_nodes(Membership { founders, peers, .. }: &Membership) -> BTreeSet<String> {
+    founders.keys().filter(|_| peers.is_empty() && founders.len() > 1).chain(peers).cloned().collect()
 }
 
 /// Asks around until this node may found or has joined; `tell` hears what it waits for. `key_id` is empty without a key file.
+///
+/// # Errors
+/// The cluster that it would found or join is below the floor, and has older binaries.
 pub async fn find_place(
     config: &Config,
     identity: &Identity,
@@ -175,33 +176,45 @@ pub async fn find_place(
     peers: &Peers,
     callers: &Callers,
     tell: impl Fn(&str),
-) -> Membership {
+) -> Result<Membership, OldNodes> {
     let own = config.rpc.advertise_address.to_string();
     let nodes = initial_nodes(config);
+    let others: BTreeSet<String> = nodes.iter().filter(|address| **address != own).cloned().collect();
     let mut logged = None::<String>;
     let began = Instant::now();
     loop {
         let has_listened = began.elapsed() >= LISTEN_FOR;
-        let mut answers = probe_all(&own, &nodes, identity, key_id, peers).await;
+        let mut replies = peers.probe_all(&others, PROBE_TIMEOUT).await;
         // Every initial node may have lost its disk, while nodes that joined later still hold data.
-        if !answers.values().flatten().any(|answer| answer.initialised) {
-            let heard: Vec<String> = callers.0.lock().iter().filter(|address| !nodes.contains(address)).cloned().collect();
-            let is_survivor = |answer: &Answer| answer.initialised && answer.initial_nodes == nodes;
-            let found = probe_all(&own, &heard, identity, key_id, peers).await;
-            answers.extend(found.into_iter().filter(|(_, answer)| answer.as_ref().is_some_and(is_survivor)));
+        if !replies.iter().any(|(_, reply)| reply.initialised) {
+            let heard: BTreeSet<String> = callers.0.lock().iter().filter(|address| !nodes.contains(address)).cloned().collect();
+            let found = peers.probe_all(&heard, PROBE_TIMEOUT).await;
+            replies.extend(found.into_iter().filter(|(_, reply)| reply.initialised && reply.initial_nodes == nodes));
         }
+        if nodes.contains(&own) {
+            replies.push((own.clone(), probe_reply(config, identity, key_id.to_owned())));
+        }
+        let mut answers = replies.iter().map(|(address, reply)| (address.clone(), Some(reply.clone().into()))).collect();
         let foreign = ignore_other_clusters(&config.cluster.name, &own, &identity.incarnation, &mut answers);
         foreign.iter().for_each(|reason| log_refusal(&mut logged, reason));
+        replies.retain(|(address, _)| answers.get(address).is_some_and(Option::is_some));
         match decide(&own, &identity.incarnation, &nodes, &answers) {
             Decision::Found { .. } if !has_listened => {}
-            Decision::Found { store_id, founders } => return Membership { store_id, cluster_id: None, founders, peers: BTreeSet::new() },
-            Decision::Join => match join(config, identity, key_id, &answers, peers).await {
-                Ok(membership) => return membership,
-                Err(JoinError::Refused(reason)) => {
-                    log_refusal(&mut logged, &reason);
-                    tell(&reason);
-                }
-                Err(JoinError::Failed(reason)) => tell(&format!("joining: {reason}")),
+            Decision::Found { store_id, founders } => {
+                floor::running_level(peers, &replies).await?;
+                return Ok(Membership { store_id, cluster_id: None, founders, peers: BTreeSet::new() });
+            }
+            Decision::Join => match floor::running_level(peers, &replies).await {
+                Err(OldNodes { level: 0, .. }) => tell("joining: no member knows the feature level of the cluster yet"),
+                Err(old) => return Err(old),
+                Ok(_) => match join(config, identity, key_id, &answers, peers).await {
+                    Ok(membership) => return Ok(membership),
+                    Err(JoinError::Refused(reason)) => {
+                        log_refusal(&mut logged, &reason);
+                        tell(&reason);
+                    }
+                    Err(JoinError::Failed(reason)) => tell(&format!("joining: {reason}")),
+                },
             },
             Decision::Wait { reason } if nodes.is_empty() => tell(&format!("no --initial-nodes and no --bootstrap: {reason}")),
             Decision::Wait { reason } => tell(&foreign.unwrap_or(reason)),
@@ -217,30 +230,21 @@ fn log_refusal(logged: &mut Option<String>, reason: &str) {
     }
 }
 
-async fn probe_all(own: &str, nodes: &[String], identity: &Identity, key_id: &str, peers: &Peers) -> BTreeMap<String, Option<Answer>> {
-    let asked = nodes.iter().map(|address| async move {
-        if address == own {
-            let own = Answer {
-                address: address.clone(),
-                cluster_name: String::new(),
-                key_id: Some(key_id.to_owned()),
-                initial_nodes: nodes.to_vec(),
-                incarnation: identity.incarnation.clone(),
-                initialised: false,
-                founders: BTreeMap::new(),
-            };
-            return (address.clone(), Some(own));
-        }
-        let reply = match peers.client(address) {
-            Ok(mut client) => {
-                let probe = client.probe(request(ProbeRequest { initial_nodes: nodes.to_vec() }, PROBE_TIMEOUT));
-                tokio::time::timeout(PROBE_TIMEOUT, probe).await.ok().and_then(Result::ok)
-            }
-            Err(_) => None,
-        };
-        (address.clone(), reply.map(|r| r.into_inner().into()))
-    });
-    join_all(asked).await.into_iter().collect()
+/// What this node tells one that starts, founds or joins.
+#[must_use]
+pub fn probe_reply(config: &Config, identity: &Identity, key_id: String) -> ProbeReply {
+    let membership = identity.membership.as_ref();
+    ProbeReply {
+        address: config.rpc.advertise_address.to_string(),
+        cluster_name: config.cluster.name.clone(),
+        key_id: Some(key_id),
+        initial_nodes: initial_nodes(config),
+        incarnation: identity.incarnation.clone(),
+        initialised: membership.is_some(),
+        cluster_id: membership.and_then(|m| m.cluster_id.clone()).unwrap_or_default(),
+        founders: membership.map(|m| m.founders.clone().into_iter().collect()).unwrap_or_default(),
+        feature_level: meta::LEVEL,
+    }
 }
 
 impl From<ProbeReply> for Answer {
@@ -248,7 +252,7 @@ impl From<ProbeReply> for Answer {
         Self {
             address: reply.address,
             cluster_name: reply.cluster_name,
-            key_id: reply.key_id,
+            key_id: reply.key_id.unwrap_or_default(),
             initial_nodes: reply.initial_nodes,
             incarnation: reply.incarnation,
             initialised: reply.initialised,
@@ -277,10 +281,9 @@ async fn join(
     let mut last = "no member responds".to_owned();
     for (address, _) in answers.iter().filter(|(_, a)| a.as_ref().is_some_and(|a| a.initialised)) {
         let mut client = peers.client(address).map_err(|e| JoinError::Failed(e.to_string()))?;
-        let probe =
-            client.probe(request(ProbeRequest::default(), PROBE_TIMEOUT)).await.map_err(|e| JoinError::Failed(e.to_string()))?.into_inner();
+        let Some(probe) = peers.probe(address, PROBE_TIMEOUT).await else { continue };
         // The address may lead to another node by now.
-        if probe.cluster_id.is_empty() || is_other_cluster(&config.cluster.name, &probe.cluster_name) {
+        if probe.cluster_id.is_empty() || probe.cluster_name != config.cluster.name {
             continue;
         }
         let message = ProposeMetaRequest {
@@ -322,7 +325,7 @@ mod tests {
         Some(Answer {
             address,
             cluster_name: String::new(),
-            key_id: None,
+            key_id: String::new(),
             initial_nodes: nodes(),
             incarnation,
             initialised: false,
@@ -336,7 +339,9 @@ mod tests {
     }
 
     fn round(answers: [Option<Answer>; 3]) -> BTreeMap<String, Option<Answer>> {
-        NODES.iter().map(|a| (*a).to_owned()).zip(answers).collect()
+        let advertising =
+            |address: &str, answer: Answer| if answer.address.is_empty() { Answer { address: address.into(), ..answer } } else { answer };
+        NODES.into_iter().zip(answers).map(|(address, answer)| (address.to_owned(), answer.map(|one| advertising(address, one)))).collect()
     }
 
     #[test]
@@ -362,13 +367,13 @@ mod tests {
     }
 
     #[test]
-    fn c11_initial_members_bootstrap_only_if_all_that_report_a_key_have_the_same() {
-        let keys = [Some(""), Some("k1"), Some("k2"), None];
-        let with = |key: Option<&str>| Some(Answer { key_id: key.map(str::to_owned), ..empty("i").unwrap() });
-        for own in &keys[..3] {
+    fn c11_initial_members_bootstrap_only_if_all_have_the_same_key() {
+        let keys = ["", "k1", "k2"];
+        let with = |key: &str| Some(Answer { key_id: key.to_owned(), ..empty("i").unwrap() });
+        for own in keys {
             for (b, c) in keys.into_iter().flat_map(|b| keys.map(|c| (b, c))) {
-                let agree = [b, c].iter().all(|other| other.is_none() || other == own);
-                match decide("a", "i", &nodes(), &round([with(*own), with(b), with(c)])) {
+                let agree = b == own && c == own;
+                match decide("a", "i", &nodes(), &round([with(own), with(b), with(c)])) {
                     Decision::Wait { reason } => assert!(!agree && reason.contains("--storage.encryption-key-file"), "{reason}"),
                     decision => assert!(agree && matches!(decision, Decision::Found { .. }), "{own:?} {b:?} {c:?}"),
                 }
@@ -409,7 +414,6 @@ mod tests {
         let member = |name| named(name, founder("ia", ["ia", "old", "ic"]));
         assert!(matches!(decided(round([member("prod"), empty("ib"), empty("ic")])), (true, Decision::Wait { .. })));
         assert_eq!(decided(round([member("prod"), empty("ib"), member("staging")])), (true, Decision::Join));
-        assert_eq!(decided(round([member(""), empty("ib"), None])), (false, Decision::Join), "an older version reports no name");
         let counts_us = named("prod", founder("ia", ["ia", "ib", "ic"]));
         assert!(matches!(decided(round([counts_us, empty("ib"), empty("ic")])), (false, Decision::Found { .. })));
     }

@@ -2,7 +2,7 @@
 //!
 //! A node takes [restrictions](Restriction) when it starts at another address or under other names, or when it is [cloned](create_clone).
 //! It drops each one that a peer does not have. One unchanged node therefore shows that the others have only moved, and an operator's
-//! decision on one node reaches all, also those that are down at the time. This needs neither a quorum nor a feature level.
+//! decision on one node reaches all, also those that are down at the time. This needs no quorum.
 
 mod offline;
 
@@ -14,7 +14,7 @@ use crate::meta_client::propose;
 use base::config::Config;
 use base::task;
 use futures::future::BoxFuture;
-use meta::{LEVEL_CLONES, MetaCommand, MetaState};
+use meta::{MetaCommand, MetaState};
 use model::StoreId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -293,7 +293,7 @@ pub fn run(node: Arc<ClusterHandle>) -> BoxFuture<'static, ()> {
 async fn separate(node: &ClusterHandle) {
     // A recovery sets the ID itself, and would take one that is set already for its own earlier attempt.
     while node.copies().is_clone() && !has_own_id(node) && !is_recovery_pending(&node.config().node.data) {
-        if node.meta().get().level >= LEVEL_CLONES
+        if node.meta().get().is_at_floor()
             && let Err(error) = propose(node, MetaCommand::SeparateClone { cluster_id: node.cluster_id() }).await
         {
             tracing::debug!(%error, "cannot give the clone its ID yet");
@@ -304,18 +304,16 @@ async fn separate(node: &ClusterHandle) {
 
 /// Returns the warnings for the cluster status.
 #[must_use]
-pub fn warnings(node: &ClusterHandle, meta: &MetaState) -> Vec<String> {
+pub fn warnings(node: &ClusterHandle) -> Vec<String> {
     let (copies, config) = (node.copies(), node.config());
     let has_store = config.backup.store.location.is_some() || config.cold.store.location.is_some();
     let is_unconfirmed = has_store && copies.has(Restriction::Moved) && !copies.is_unsettled.load(Ordering::Relaxed);
-    let is_held_back = copies.is_clone() && meta.level < LEVEL_CLONES && meta.cluster_id.is_some();
     let warnings = [
         (is_unconfirmed, UNCONFIRMED),
         (
             copies.has(Restriction::Paused),
             "this cluster is a clone: it neither scrapes nor notifies until `flotilla ctl clone resume` is run",
         ),
-        (is_held_back, "this clone makes no backups until every node is upgraded; remove the nodes that were not cloned"),
     ];
     warnings.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).collect()
 }

@@ -10,12 +10,15 @@ pub(crate) use start::MARK;
 pub use start::{StartError, check_start};
 
 use crate::bootstrap::known_nodes;
+use crate::floor::{self, BinaryScreen, OldBinary};
 use crate::health::thresholds::UNREACHABLE_AFTER;
 use crate::identity::Identity;
 use crate::view::MetaView;
 use base::config::Config;
 use model::{Clock, StoreId};
 use parking_lot::Mutex;
+use proto::raft::Hello;
+use raft::transport::Side;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -36,7 +39,7 @@ struct Process<'a> {
 }
 
 impl<'a> Process<'a> {
-    /// Returns `None` for a node before feature level 10.
+    /// Returns `None` for a node that does not serve yet.
     fn parse(text: &'a str) -> Option<Self> {
         let mut words = text.strip_prefix(PREFIX)?.split(' ');
         Some(Self { id: words.next()?.parse().ok()?, cluster_name: words.next()?, address: words.next()? })
@@ -45,7 +48,7 @@ impl<'a> Process<'a> {
 
 impl fmt::Display for Process<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{PREFIX}{} {} {}", self.id, self.cluster_name, self.address)
+        write!(f, "{PREFIX}{} {} {} {}", self.id, self.cluster_name, self.address, floor::announcement())
     }
 }
 
@@ -66,6 +69,9 @@ pub enum Refusal {
         /// The name that the process has.
         theirs: String,
     },
+    /// Its binary is below the [floor].
+    #[error(transparent)]
+    Old(#[from] OldBinary),
 }
 
 /// The process of a store that answers this node's pings.
@@ -91,6 +97,7 @@ pub struct Processes {
     /// The addresses that this node knew at its start. They stand in for the meta state until that lists a store.
     remembered: BTreeSet<String>,
     meta: MetaView,
+    binaries: BinaryScreen,
     clock: Arc<dyn Clock>,
     members: Mutex<BTreeMap<StoreId, Member>>,
 }
@@ -103,6 +110,7 @@ impl Processes {
             cluster_name: config.cluster.name.clone(),
             address: config.rpc.advertise_address.to_string(),
             remembered: known_nodes(config, identity),
+            binaries: BinaryScreen { meta: meta.clone(), was_reached: floor::was_reached(&config.node.data) },
             meta,
             clock,
             members: Mutex::default(),
@@ -115,16 +123,27 @@ impl Processes {
         Process { id: self.id, cluster_name: &self.cluster_name, address: &self.address }.to_string()
     }
 
-    /// Checks a caller that claims to be `store` and describes itself as `process`. A caller without a description passes.
+    /// Checks a caller that claims to be `store` and describes itself as `process`.
     ///
     /// # Errors
     /// See [`Refusal`]. A node that has restarted is refused until it has answered a ping.
     pub fn check(&self, store: StoreId, process: &str) -> Result<(), Refusal> {
+        self.binaries.check(store, process)?;
         Process::parse(process).map_or(Ok(()), |process| self.admit(store, process, None))
+    }
+
+    /// Checks the other side of a Raft connection.
+    pub(crate) fn check_hello(&self, hello: &Hello, side: Side) -> Result<(), Refusal> {
+        self.binaries.check_hello(hello)?;
+        match side {
+            Side::Caller => self.check(StoreId(hello.store_id), &hello.process),
+            Side::Callee => Ok(()),
+        }
     }
 
     /// Checks the process that has answered at `address` to a ping that was `sent` at this monotonic time, and makes it the member.
     pub(crate) fn note_reply(&self, store: StoreId, process: &str, address: &str, sent: Duration) -> Result<(), Refusal> {
+        self.binaries.check(store, process)?;
         let Some(process) = Process::parse(process) else { return Ok(()) };
         self.admit(store, process, Some(address))?;
         let mut members = self.members.lock();
@@ -182,6 +201,7 @@ mod tests {
             address: "a:1".into(),
             remembered: BTreeSet::from(["b:1".to_owned()]),
             meta: MetaView::default(),
+            binaries: BinaryScreen { meta: MetaView::default(), was_reached: true },
             clock: Arc::<ManualClock>::clone(clock),
             members: Mutex::default(),
         }
@@ -206,7 +226,7 @@ mod tests {
         assert!(node.check(TWO, &restarted).is_ok() && answer(&restarted, "b:1") && !answer(&moved, "c:1"));
         clock.advance(2 * UNREACHABLE_AFTER);
         assert!(answer(&moved, "c:1") && node.check(TWO, &copy).is_err());
-        assert!(node.check(TWO, "tonic/0.14").is_ok(), "an older version does not describe itself");
+        assert!(node.check(TWO, "tonic/0.14").is_ok(), "a node that does not serve yet has no description");
         assert!(node.check(StoreId(1), &node.own()).is_ok() && node.check(StoreId(1), &process(9, "prod", "a:1")).is_err());
     }
 

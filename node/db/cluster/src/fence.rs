@@ -47,11 +47,10 @@ pub fn add(node: &Arc<ClusterHandle>, stores: BTreeSet<u64>) -> BoxFuture<'_, io
     })
 }
 
-/// Whether a reply that names `store` as its sender must be ignored. Only binaries before feature level 9 send 0, and a cluster that has
-/// fenced a store has no such member.
+/// Whether a reply that names `store` as its sender must be ignored. Only binaries that are too old name none.
 #[must_use]
 pub fn rejects_reply(node: &ClusterHandle, store: u64) -> bool {
-    if store == 0 { !node.raft_identity().fenced().is_empty() } else { node.raft_identity().is_fenced(StoreId(store)) }
+    store == 0 || node.raft_identity().is_fenced(StoreId(store))
 }
 
 #[cfg(test)]

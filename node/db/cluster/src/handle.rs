@@ -95,8 +95,7 @@ impl ClusterHandle {
         let (meta, started): (MetaView, u64) = (MetaView::default(), rand::rng().random());
         let processes = Arc::new(Processes::new(&config, &identity, started, meta.clone(), Arc::clone(&clock)));
         let (screen, peers) = (Arc::clone(&processes), peers.of_process(processes.own()));
-        raft_identity
-            .screen_callers(processes.own(), move |store, process| screen.check(store, process).map_err(|error| error.to_string()));
+        raft_identity.screen_peers(processes.own(), move |hello, side| screen.check_hello(hello, side).map_err(|error| error.to_string()));
         Self {
             tasks: Tasks::default(),
             tracer: Arc::new(Tracer::new(config.tracing.clone(), Arc::clone(&clock))),

@@ -10,6 +10,7 @@ pub mod duplicates;
 pub mod egress;
 pub mod exposition;
 pub mod fence;
+pub mod floor;
 mod handle;
 pub mod health;
 pub mod identity;

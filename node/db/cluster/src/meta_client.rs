@@ -50,7 +50,7 @@ pub fn store_report(config: &Config, incarnation: &str) -> StoreReport {
         rpc_address: config.rpc.advertise_address.to_string(),
         http_address: config.web.listen_address.to_string(),
         level: config.node.reported_level.unwrap_or(meta::LEVEL),
-        groups_max: config.cluster.awake_groups_max(),
+        groups_max: config.cluster.groups_max(),
     }
 }
 
@@ -69,6 +69,9 @@ pub fn propose(node: &ClusterHandle, command: MetaCommand) -> BoxFuture<'_, Resu
         // What cannot be read must not get into the log: every replica would stop at it.
         MetaCommand::decode(&bytes).map_err(|e| MetaError::Malformed { reason: e.to_string() })?;
         let deadline = Instant::now() + BUDGET + node.groups().sync_allowance();
+        if !may_precede_floor(&command) && node.meta().wait_for(MetaState::is_at_floor, deadline).await.is_none() {
+            return Err(MetaError::Unavailable { reason: format!("this node has not seen feature level {} yet", meta::FLOOR) });
+        }
         let mut repeated = false;
         loop {
             let reason = match propose_once(node, bytes.clone(), deadline).await {
@@ -87,6 +90,20 @@ pub fn propose(node: &ClusterHandle, command: MetaCommand) -> BoxFuture<'_, Resu
             tokio::time::sleep(PAUSE).await;
         }
     })
+}
+
+/// Whether a cluster needs the command to reach the floor. `apply` would treat any other by the rules of an older release until then.
+fn may_precede_floor(command: &MetaCommand) -> bool {
+    matches!(
+        command,
+        MetaCommand::FoundCluster { .. }
+            | MetaCommand::Confirm
+            | MetaCommand::RegisterStore { .. }
+            | MetaCommand::ReportSilent { .. }
+            | MetaCommand::RaiseToFloor { .. }
+            | MetaCommand::AcceptLoss { .. }
+            | MetaCommand::Recover { .. }
+    )
 }
 
 /// Whether a command can carry something that its proposer has encrypted, or should have.

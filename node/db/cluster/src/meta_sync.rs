@@ -1,13 +1,13 @@
 //! Transfers the meta state between nodes: as deltas where the sender still has them, and otherwise whole.
 
 use crate::ClusterHandle;
-use crate::peers::{header, request};
+use crate::peers::{Peers, header, request};
 use base::task;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use meta::MetaState;
 use meta::command::DecodeError;
 use meta::state::{Delta, Version};
-use meta::{LEVEL_SMALL_STATE, MetaState};
 use model::{ShardId, StoreId};
 use proto::node::{FetchMetaReply, FetchMetaRequest, MetaPiece};
 use std::collections::{BTreeSet, VecDeque};
@@ -34,7 +34,7 @@ pub(crate) struct History {
 impl History {
     /// Appends the delta between two consecutive states of this node.
     pub(crate) fn record(&mut self, before: &MetaState, after: &MetaState) {
-        let Some(Ok(delta)) = (before.level >= LEVEL_SMALL_STATE).then(|| Delta::between(before, after)) else {
+        let Some(Ok(delta)) = before.is_at_floor().then(|| Delta::between(before, after)) else {
             *self = Self::default();
             return;
         };
@@ -69,7 +69,7 @@ pub fn answer(node: &ClusterHandle, request: &FetchMetaRequest) -> FetchMetaRepl
 
 fn is_large(state: &MetaState) -> bool {
     let inline = state.workspaces.values().map(|one| one.service.document_bytes() - one.content_ids().map(|id| id.bytes).sum::<usize>());
-    state.level >= LEVEL_SMALL_STATE && inline.sum::<usize>() > PIECE_BYTES
+    inline.sum::<usize>() > PIECE_BYTES
 }
 
 /// Answers `StreamMeta`.
@@ -112,31 +112,43 @@ pub(crate) async fn fetch(node: &ClusterHandle, address: &str) -> Option<Result<
     let known = node.meta().get();
     match fetch_since(node, address, known).await? {
         // A delta that does not apply would otherwise be sent again and again.
-        Err(_) if node.meta().get().level >= LEVEL_SMALL_STATE => fetch_since(node, address, Arc::default()).await,
+        Err(_) => fetch_since(node, address, Arc::default()).await,
         result => Some(result),
     }
 }
 
 async fn fetch_since(node: &ClusterHandle, address: &str, known: Arc<MetaState>) -> Option<Result<(), DecodeError>> {
-    let mut client = node.peers().client(address).ok()?;
     let Version { revision, time_reports, recoveries } = known.version();
     let header = Some(header(&node.cluster_id(), node.store_id().0, FETCH_TIMEOUT));
-    let message = FetchMetaRequest { header, revision, time_reports, recoveries };
-    let reply = client.fetch_meta(request(message.clone(), FETCH_TIMEOUT)).await.ok()?.into_inner();
+    let reply = download(node.peers(), address, FetchMetaRequest { header, revision, time_reports, recoveries }).await?;
     if crate::fence::rejects_reply(node, reply.store_id) {
         return None;
     }
-    let mut whole = Vec::from(reply.state);
+    if reply.state.is_empty() {
+        return Some(node.meta().publish_deltas(known, &reply.deltas));
+    }
+    Some(MetaState::decode(&reply.state).map(|state| node.meta().publish(Arc::new(state))))
+}
+
+/// Returns the state of the node at `address` to a node that does not serve yet, if it arrives within `wait`.
+pub(crate) async fn state_at(peers: &Peers, address: &str, cluster_id: &str, wait: Duration) -> Option<MetaState> {
+    let message = FetchMetaRequest { header: Some(header(cluster_id, 0, wait)), ..FetchMetaRequest::default() };
+    MetaState::decode(&timeout(wait, download(peers, address, message)).await.ok()??.state).ok()
+}
+
+/// Returns the reply to `FetchMeta`, with the state in it even if that had to be streamed.
+async fn download(peers: &Peers, address: &str, message: FetchMetaRequest) -> Option<FetchMetaReply> {
+    let mut client = peers.client(address).ok()?;
+    let mut reply = client.fetch_meta(request(message.clone(), FETCH_TIMEOUT)).await.ok()?.into_inner();
     if reply.is_large {
+        let mut whole = Vec::new();
         let mut stream = timeout(PIECE_TIMEOUT, client.stream_meta(message)).await.ok()?.ok()?.into_inner();
         while let Some(piece) = timeout(PIECE_TIMEOUT, stream.message()).await.ok()?.ok()? {
             whole.extend_from_slice(&piece.data);
         }
+        reply.state = whole.into();
     }
-    if whole.is_empty() {
-        return Some(node.meta().publish_deltas(known, &reply.deltas));
-    }
-    Some(MetaState::decode(&whole).map(|state| node.meta().publish(Arc::new(state))))
+    Some(reply)
 }
 
 #[cfg(test)]
@@ -148,7 +160,7 @@ mod tests {
 
     #[test]
     fn deltas_pass_from_node_to_node_until_the_history_has_dropped_them() {
-        let mut state = MetaState { level: LEVEL_SMALL_STATE, ..founded(&["", "", ""]) };
+        let mut state = MetaState { level: meta::FLOOR, ..founded(&["", "", ""]) };
         let [member, first, second] = [(); 3].map(|()| MetaView::default());
         [&member, &first, &second].into_iter().for_each(|view| view.publish(Arc::new(state.clone())));
         let old = state.version();

@@ -1,20 +1,21 @@
 //! Connections to other nodes: one lazily connected channel per address, shared by all requests.
 
+use futures::future::join_all;
 use model::limits::RPC_MESSAGE_BYTES_MAX;
 use parking_lot::RwLock;
-use proto::node::Header;
 use proto::node::node_rpc_client::NodeRpcClient;
+use proto::node::{Header, ProbeReply, ProbeRequest};
 use raft::transport::Dialer;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 use tonic::transport::{Channel, Endpoint};
 
 /// Clients by address.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Peers {
     dialer: Dialer,
     /// The user agent of all requests.
-    process: Option<String>,
+    process: String,
     channels: RwLock<HashMap<String, Channel>>,
 }
 
@@ -28,16 +29,22 @@ pub struct BadAddress {
     pub detail: String,
 }
 
+impl Default for Peers {
+    fn default() -> Self {
+        Self::dialling(Dialer::default())
+    }
+}
+
 impl Peers {
     /// Connects as `dialer` does.
     #[must_use]
     pub fn dialling(dialer: Dialer) -> Self {
-        Self { dialer, process: None, channels: RwLock::default() }
+        Self { dialer, process: crate::floor::announcement(), channels: RwLock::default() }
     }
 
     /// Returns clients whose requests describe their sender as `process`, in the header `user-agent`.
     pub(crate) fn of_process(self, process: String) -> Self {
-        Self { process: Some(process), ..Self::dialling(self.dialer) }
+        Self { process, ..Self::dialling(self.dialer) }
     }
 
     /// Returns what makes the connections, and counts their bytes.
@@ -55,11 +62,23 @@ impl Peers {
         let channel = match known {
             Some(channel) => channel,
             None => {
-                let channel = self.dialer.channel(&endpoint(address, self.process.as_deref())?, None);
+                let channel = self.dialer.channel(&endpoint(address, &self.process)?, None);
                 self.channels.write().entry(address.to_owned()).or_insert(channel).clone()
             }
         };
         Ok(NodeRpcClient::new(channel).max_decoding_message_size(message_bytes_max()).max_encoding_message_size(message_bytes_max()))
+    }
+
+    /// Returns what the node at `address` tells of itself, if it answers within `timeout`.
+    pub(crate) async fn probe(&self, address: &str, timeout: Duration) -> Option<ProbeReply> {
+        let mut client = self.client(address).ok()?;
+        Some(tokio::time::timeout(timeout, client.probe(request(ProbeRequest {}, timeout))).await.ok()?.ok()?.into_inner())
+    }
+
+    /// Probes all `addresses` at once, and returns those that answer.
+    pub(crate) async fn probe_all(&self, addresses: &BTreeSet<String>, timeout: Duration) -> Vec<(String, ProbeReply)> {
+        let probes: Vec<_> = addresses.iter().map(|address| self.probe(address, timeout)).collect();
+        addresses.iter().zip(join_all(probes).await).filter_map(|(address, reply)| Some((address.clone(), reply?))).collect()
     }
 }
 
@@ -69,12 +88,9 @@ pub fn message_bytes_max() -> usize {
     model::limits::REMOTE_WRITE_DECODED_BYTES_MAX * 2 + RPC_MESSAGE_BYTES_MAX
 }
 
-fn endpoint(address: &str, process: Option<&str>) -> Result<Endpoint, BadAddress> {
+fn endpoint(address: &str, process: &str) -> Result<Endpoint, BadAddress> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .and_then(|endpoint| match process {
-            Some(process) => endpoint.user_agent(process),
-            None => Ok(endpoint),
-        })
+        .and_then(|endpoint| endpoint.user_agent(process))
         .map_err(|e| BadAddress { address: address.to_owned(), detail: e.to_string() })?;
     Ok(endpoint
         .connect_timeout(Duration::from_secs(2))

@@ -2,7 +2,6 @@
 
 use crate::ClusterHandle;
 use crate::peers::request;
-use meta::LEVEL_DIRECT_PINGS;
 use proto::node::{PingReply, PingRequest};
 use raft::transport::{Direct, Purpose};
 use std::time::Duration;
@@ -38,9 +37,9 @@ impl Pinger {
     /// Opens the direct connection to a node that has just answered, if there is none.
     pub(crate) async fn connect(&mut self, node: &ClusterHandle, address: &str) {
         let is_paused = self.failed_at.is_some_and(|at| at.elapsed() < RETRY_INTERVAL);
-        if self.direct.is_none() && !is_paused && node.meta().get().level >= LEVEL_DIRECT_PINGS {
+        if self.direct.is_none() && !is_paused {
             let opened = timeout(PING_TIMEOUT, Direct::open(node.peers().dialer(), address, None, Purpose::Ping)).await;
-            self.direct = opened.ok().and_then(Result::ok).flatten();
+            self.direct = opened.ok().and_then(Result::ok);
             self.failed_at = self.direct.is_none().then(Instant::now);
         }
     }

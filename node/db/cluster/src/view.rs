@@ -98,10 +98,15 @@ impl MetaView {
 
     /// A state of at least this revision; none by `deadline`.
     pub async fn reached(&self, revision: u64, deadline: Instant) -> Option<Arc<MetaState>> {
+        self.wait_for(|state| state.revision >= revision, deadline).await
+    }
+
+    /// The first state that `is_wanted`; none by `deadline`.
+    pub(crate) async fn wait_for(&self, is_wanted: impl Fn(&MetaState) -> bool, deadline: Instant) -> Option<Arc<MetaState>> {
         let mut changes = self.watch();
         loop {
             let newest = changes.newest();
-            if newest.revision >= revision {
+            if is_wanted(&newest) {
                 return Some(newest);
             }
             if !tokio::time::timeout_at(deadline, changes.changed()).await.ok()? {
@@ -263,7 +268,7 @@ mod tests {
     #[test]
     fn a_time_report_is_visible_and_wakes_no_watcher() {
         let view = MetaView::default();
-        let mut state = MetaState { level: meta::LEVEL_SMALL_STATE, ..meta::testing::founded(&[""]) };
+        let mut state = MetaState { level: meta::FLOOR, ..meta::testing::founded(&[""]) };
         view.publish(Arc::new(state.clone()));
         let changes = view.watch();
         state.apply(MetaCommand::ReportTime { store_id: 1, now_ms: 9, synced: None });

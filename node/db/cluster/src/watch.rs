@@ -1,13 +1,12 @@
 //! Keeps what this node knows of the others current: their clocks, whether they can lead, and the meta state where this node has no replica of it.
 
 use super::identity::{Identity, is_recovery_pending};
-use crate::ClusterHandle;
 use crate::peers::{Peers, header, request};
 use crate::pinger::{PING_TIMEOUT, Pinger};
+use crate::{ClusterHandle, floor};
 use base::task;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
-use meta::LEVEL_SYNCED;
 use model::{ShardId, StoreId};
 use proto::node::{PingReply, PingRequest};
 use raft::FatalError;
@@ -45,7 +44,8 @@ pub fn clocks(node: Arc<ClusterHandle>) -> BoxFuture<'static, ()> {
 /// image of a disk must not vote with what it has forgotten.
 pub async fn synced_elsewhere(peers: &Peers, addresses: BTreeSet<String>, cluster_id: &str, store: StoreId) -> Option<u64> {
     let asked = addresses.iter().map(|address| async move {
-        let message = PingRequest { header: Some(header(cluster_id, store.0, MEMORY_TIMEOUT)), ..PingRequest::default() };
+        let header = Some(header(cluster_id, store.0, MEMORY_TIMEOUT));
+        let message = PingRequest { header, process: floor::announcement(), ..PingRequest::default() };
         let mut client = peers.client(address).ok()?;
         let reply = tokio::time::timeout(MEMORY_TIMEOUT, client.ping(request(message, MEMORY_TIMEOUT))).await.ok()?.ok()?.into_inner();
         Some(reply.heard_synced).filter(|_| reply.store_id != store.0)
@@ -146,11 +146,12 @@ async fn fetch(node: &ClusterHandle, address: &str, is_told: &mut bool) -> Optio
     Some(())
 }
 
-/// Keeps this node's identity current until dropped: the cluster's id as soon as the meta group tells it, and where the other nodes are.
+/// Keeps this node's identity current until dropped: the cluster's id as soon as the meta group tells it, its level, and where the other nodes are.
 pub fn identity(node: Arc<ClusterHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let mut changes = node.meta().watch();
         let mut is_adopted = false;
+        let mut is_level_recorded = floor::was_reached(&node.config().node.data);
         loop {
             let meta = changes.newest();
             // A recovered or cloned node has its new id before the meta group knows it.
@@ -161,8 +162,9 @@ pub fn identity(node: Arc<ClusterHandle>) -> BoxFuture<'static, ()> {
                     adopt(&node, id).await;
                     is_adopted = true;
                 }
-                if meta.level >= LEVEL_SYNCED {
-                    keep_peers(&node).await;
+                keep_peers(&node).await;
+                if meta.is_at_floor() && !std::mem::replace(&mut is_level_recorded, true) {
+                    record_level(&node, meta.level).await;
                 }
             }
             if !changes.changed().await {
@@ -170,6 +172,12 @@ pub fn identity(node: Arc<ClusterHandle>) -> BoxFuture<'static, ()> {
             }
         }
     })
+}
+
+async fn record_level(node: &ClusterHandle, level: u32) {
+    let data = node.config().node.data.clone();
+    // It fails only while the node is stopping.
+    let _is_done = task::blocking(move || floor::record(&data, level)).await.is_ok();
 }
 
 async fn keep_peers(node: &ClusterHandle) {

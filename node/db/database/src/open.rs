@@ -75,7 +75,7 @@ pub enum OpenError {
 
 /// How this store shows itself to other stores' groups. Each start has another name: by it a store tells whose copy it holds in part.
 fn raft_identity(membership: &Membership) -> Result<raft::Identity, OpenError> {
-    let raft_identity = raft::Identity::new(StoreId(membership.store_id), rand::rng().random(), env!("CARGO_PKG_VERSION"), 1);
+    let raft_identity = raft::Identity::new(StoreId(membership.store_id), rand::rng().random(), env!("CARGO_PKG_VERSION"), meta::LEVEL);
     if let Some(cluster) = &membership.cluster_id {
         raft_identity.set_cluster(cluster.as_bytes()).map_err(|e| OpenError::ClusterId { reason: e.to_string() })?;
     }

@@ -58,6 +58,7 @@ impl MetaState {
             MetaCommand::Recover { decision } => self.recover(decision),
             MetaCommand::SeparateClone { cluster_id } => self.separate_clone(cluster_id),
             MetaCommand::RaiseLevel { level } => self.assigning_control_groups(|state| state.raise_level(level)),
+            MetaCommand::RaiseToFloor { level } => self.assigning_control_groups(|state| state.migrate_to(level)),
             MetaCommand::ReportTime { store_id, now_ms, synced } => self.report_time(store_id, now_ms, synced),
             MetaCommand::SetClock { from, to } => self.set_clock(from, to),
             MetaCommand::ReportDisk { store_id, disk, now_ms } => self.report_disk(store_id, disk, now_ms),

@@ -164,6 +164,12 @@ pub enum MetaCommand {
         /// The feature level.
         level: u32,
     },
+    /// Raises the level without waiting for the stores that have an older one. Version 0.5.0 cannot read this command, so it is proposed
+    /// only below [`FLOOR`](crate::FLOOR), where no older binary is admitted.
+    RaiseToFloor {
+        /// The floor of the proposer's binary.
+        level: u32,
+    },
     /// One node's reading of its clock; what a majority has reached may be stamped into entries.
     ReportTime {
         /// Who reports.

@@ -11,7 +11,7 @@ use cluster::meta_client::{MetaError, propose, store_report};
 use futures::future::BoxFuture;
 use meta::disk::DiskRecord;
 use meta::state::{Limits, StoreReport};
-use meta::{MetaCommand, MetaResponse, MetaState};
+use meta::{FLOOR, MetaCommand, MetaResponse, MetaState};
 use model::{ShardId, StoreId, WorkspaceId};
 use rand::RngExt;
 use serde_json::json;
@@ -77,9 +77,9 @@ pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
     })
 }
 
-/// Waits until a store joins or leaves, or a change of replicas begins or ends. The next change can then be planned at once.
+/// Waits until a store joins or leaves, a change of replicas begins or ends, or the level rises. The next step can then be taken at once.
 async fn placement_changed(node: &PlacementHandle) {
-    let counts = |meta: Arc<MetaState>| (meta.stores.len(), meta.changes.len());
+    let counts = |meta: Arc<MetaState>| (meta.stores.len(), meta.changes.len(), meta.level);
     let mut changes = node.cluster().meta().watch();
     let before = counts(changes.newest());
     while counts(changes.newest()) == before {
@@ -108,7 +108,7 @@ async fn round(
     clock: &mut Recorder,
     led_since: Option<Instant>,
 ) -> Result<(), MetaError> {
-    let meta = node.cluster().meta().get();
+    let mut meta = node.cluster().meta().get();
     if meta.cluster_id.is_none() {
         if led_since.is_some()
             && let Some(group) = node.cluster().groups().group(ShardId::META)
@@ -125,18 +125,24 @@ async fn round(
         register(node, Some(store.0)).await?;
         return Ok(());
     }
+    if let Some(since) = led_since.filter(|_| !meta.is_at_floor()) {
+        raise_to_floor(node, &meta, since).await?;
+        meta = node.cluster().meta().get();
+    }
+    if !meta.is_at_floor() {
+        return Ok(());
+    }
     if let Some(command) = cluster::stopping::lease_release(node.cluster(), &meta) {
         propose(node.cluster(), command).await?;
     }
     clock.round(node, led_since.is_some()).await?;
-    let tells_synced = meta.level >= meta::LEVEL_SYNCED;
-    let is_untold = tells_synced && meta.stores.get(&store.0).is_some_and(|record| record.synced == 0);
+    let is_untold = meta.stores.get(&store.0).is_some_and(|record| record.synced == 0);
     // Shards take no writes after a jump until a majority has reported the new time.
     let has_jumped = |now_ms: i64| u128::from(now_ms.abs_diff(meta.stores[&store.0].reported_ms)) > 2 * REPORT.as_millis();
     if let Ok(now_ms) = node.cluster().time().now()
         && (is_untold || has_jumped(now_ms) || reported.is_none_or(|at| at.elapsed() >= REPORT))
     {
-        let synced = tells_synced.then(|| node.cluster().groups().log_synced());
+        let synced = Some(node.cluster().groups().log_synced());
         propose(node.cluster(), MetaCommand::ReportTime { store_id: store.0, now_ms, synced }).await?;
         *reported = Some(Instant::now());
     }
@@ -160,7 +166,7 @@ async fn round(
             propose(node.cluster(), MetaCommand::RaiseLevel { level }).await?;
         }
         found_workspaces(node, &meta).await?;
-        if node.cluster().config().auth.is_on && meta.level >= meta::LEVEL_SERVICE && meta.directory.session_keys.is_empty() {
+        if node.cluster().config().auth.is_on && meta.directory.session_keys.is_empty() {
             propose(node.cluster(), MetaCommand::Access { command: storage::keys::secrets::session_key(node.storage()) }).await?;
         }
         tell_silent(node, &meta, since).await?;
@@ -170,12 +176,23 @@ async fn round(
     Ok(())
 }
 
+/// Raises the level of a new cluster, or of one that an older release has left. Nodes that are absent do not hold it down.
+async fn raise_to_floor(node: &PlacementHandle, meta: &MetaState, led_since: Instant) -> Result<(), MetaError> {
+    if meta.stores.values().any(|store| store.report.level < FLOOR) {
+        // A migration can place new groups, so it must know which nodes are absent.
+        if led_since.elapsed() < SETTLE {
+            return Ok(());
+        }
+        tell_silent(node, meta, led_since).await?;
+    }
+    tracing::info!(level = FLOOR, "raising the cluster's feature level");
+    propose(node.cluster(), MetaCommand::RaiseToFloor { level: FLOOR }).await.map(drop)
+}
+
 /// Tells the meta group how much room this store has, if that matters: it places replicas by it.
 async fn tell_disk(node: &PlacementHandle, meta: &MetaState, store: StoreId) -> Result<(), MetaError> {
     let known = meta.stores.get(&store.0).and_then(|record| record.disk);
-    let Some(disk) =
-        node.cluster().disk().filter(|disk| meta.level >= meta::LEVEL_ROOM && DiskRecord::is_outdated_by(known.as_ref(), *disk))
-    else {
+    let Some(disk) = node.cluster().disk().filter(|disk| DiskRecord::is_outdated_by(known.as_ref(), *disk)) else {
         return Ok(());
     };
     let Ok(now_ms) = node.cluster().time().now() else { return Ok(()) };
@@ -227,13 +244,8 @@ async fn begin_changes(node: &Arc<PlacementHandle>, meta: &MetaState, led_since:
     Ok(())
 }
 
-/// What this node reports of its store. Placement adds up the limits of all stores, so a higher one would overload nodes with an older binary.
 fn report(node: &PlacementHandle) -> StoreReport {
-    let mut report = store_report(node.cluster().config(), &node.cluster().identity().incarnation);
-    if node.cluster().meta().get().level >= meta::LEVEL_MANY_GROUPS {
-        report.groups_max = node.cluster().config().cluster.groups_max();
-    }
-    report
+    store_report(node.cluster().config(), &node.cluster().identity().incarnation)
 }
 
 /// Makes this store known; without an id, asks for one.

@@ -17,7 +17,7 @@ use cluster::meta_client::{MetaError, propose};
 use futures::future::{BoxFuture, join_all};
 use meta::recovery::report::{Group, Node, Report, join, label, outdated_since};
 use meta::recovery::{Decision, GroupRecovery, Loss, Outcome, Plan, Survey, plan};
-use meta::{LEVEL_OUTDATED_COPIES, MetaCommand, MetaResponse, MetaState};
+use meta::{MetaCommand, MetaResponse, MetaState};
 use model::ShardId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -220,14 +220,11 @@ fn keep_worst(done: &mut Plan, plan: &Plan) {
     }
 }
 
-fn decisions(Observed { meta, surveys, plan }: &Observed, now_ms: i64) -> Vec<GroupRecovery> {
-    let has_level = surveys.values().all(|survey| survey.level >= LEVEL_OUTDATED_COPIES);
+fn decisions(Observed { meta, plan, .. }: &Observed, now_ms: i64) -> Vec<GroupRecovery> {
     let decisions = meta.records().filter_map(|record| {
         let outcome = plan.get(&record.shard)?;
         let (decision, gap_from_ms) = (outcome.decision(record)?, outdated_since(meta, record.shard, outcome, now_ms));
-        // An older binary knows only the gap that covers the whole retention period.
-        let is_incomplete = decision.is_incomplete || (gap_from_ms.is_some() && !has_level);
-        Some(GroupRecovery { is_incomplete, gap_from_ms: gap_from_ms.filter(|_| !is_incomplete), ..decision })
+        Some(GroupRecovery { gap_from_ms: gap_from_ms.filter(|_| !decision.is_incomplete), ..decision })
     });
     decisions.collect()
 }
@@ -253,14 +250,16 @@ async fn record(node: &PlacementHandle, Observed { meta, surveys, plan }: &Obser
     }
 }
 
-/// Returns the status warnings for an interrupted recovery, for the samples that workspaces have lost, and for a cluster that may be a copy.
+/// Returns the status warnings for an interrupted recovery, for the samples that workspaces have lost, for a cluster that may be a copy,
+/// and for nodes that are not upgraded.
 #[must_use]
 pub fn warnings(node: &PlacementHandle, meta: &MetaState) -> Vec<String> {
     let gaps = meta.workspaces.values().flat_map(|workspace| workspace.service.gaps.iter().map(move |gap| (&workspace.id, gap)));
     let losses = gaps.filter(|(_, gap)| gap.cause.is_recovery()).map(|(id, gap)| gap.describe(id));
     let is_incomplete = node.cluster().raft_identity().fenced().iter().any(|store| meta.stores.contains_key(&store.0));
     let incomplete = is_incomplete.then(|| "a recovery is not complete: run `flotilla ctl recover --accept-loss` again".to_owned());
-    incomplete.into_iter().chain(losses).chain(cluster::copies::warnings(node.cluster(), meta)).collect()
+    let of_nodes = cluster::copies::warnings(node.cluster()).into_iter().chain(cluster::floor::warnings(node.cluster(), meta));
+    incomplete.into_iter().chain(losses).chain(of_nodes).collect()
 }
 
 #[cfg(test)]

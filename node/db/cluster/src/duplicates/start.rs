@@ -4,15 +4,14 @@
 use crate::bootstrap::known_nodes;
 use crate::copies;
 use crate::identity::{Identity, IdentityError, is_in_use, read_json, replace_json};
-use crate::peers::{Peers, header, request};
+use crate::meta_sync::state_at;
+use crate::peers::Peers;
 use base::config::Config;
 use futures::future::{BoxFuture, join_all};
-use meta::MetaState;
-use proto::node::{FetchMetaRequest, ProbeReply, ProbeRequest};
+use proto::node::ProbeReply;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
-use tokio::time::timeout;
 
 /// Holds the address of the original as JSON. Without it, a supervisor would get the copy started when the original restarts.
 pub(crate) const MARK: &str = "DUPLICATE";
@@ -108,21 +107,13 @@ struct Search<'a> {
 impl Search<'_> {
     /// Returns the members of the cluster that answer at these addresses.
     async fn probe(&self, addresses: &BTreeSet<String>) -> Vec<(String, ProbeReply)> {
-        let probes: Vec<_> = addresses.iter().map(|address| self.probe_one(address)).collect();
-        join_all(probes).await.into_iter().flatten().collect()
+        let mut replies = self.peers.probe_all(addresses, self.wait).await;
+        replies.retain(|(_, reply)| reply.cluster_id == self.cluster_id);
+        replies
     }
 
-    async fn probe_one(&self, address: &str) -> Option<(String, ProbeReply)> {
-        let mut client = self.peers.client(address).ok()?;
-        let reply = timeout(self.wait, client.probe(request(ProbeRequest::default(), self.wait))).await.ok()?.ok()?.into_inner();
-        (reply.cluster_id == self.cluster_id).then(|| (address.to_owned(), reply))
-    }
-
-    /// Returns the address of `store` in the meta state of a member, unless that state is too large for one reply.
+    /// Returns the address of `store` in the meta state of a member.
     async fn registered_address(&self, member: &str, store: u64) -> Option<String> {
-        let message = FetchMetaRequest { header: Some(header(self.cluster_id, 0, self.wait)), ..FetchMetaRequest::default() };
-        let mut client = self.peers.client(member).ok()?;
-        let reply = timeout(self.wait, client.fetch_meta(request(message, self.wait))).await.ok()?.ok()?.into_inner();
-        Some(MetaState::decode(&reply.state).ok()?.stores.remove(&store)?.report.rpc_address)
+        Some(state_at(self.peers, member, self.cluster_id, self.wait).await?.stores.remove(&store)?.report.rpc_address)
     }
 }

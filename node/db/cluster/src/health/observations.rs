@@ -19,7 +19,6 @@ pub(super) struct PeerHealth {
     pub(super) last_seen: Option<Duration>,
     pub(super) started: Option<u64>,
     pub(super) is_unfit: bool,
-    /// An older release sends none.
     pub(super) report: Option<Report>,
     pub(super) conditions: Option<Conditions>,
     pub(super) stopped: BTreeMap<ReplicaId, Unavailability>,

@@ -1,6 +1,7 @@
 //! Whether this node is ready.
 
 use super::{HealthSnapshot, Impairment, ImpairmentCause, NoMajority, ReplicaAvailability, Unavailability};
+use meta::FLOOR;
 use meta::placement::target_of;
 use meta::state::{ReplicaRecord, ReplicaRole};
 use model::{ShardId, WorkspaceId, is_majority};
@@ -13,6 +14,11 @@ pub enum NotReady {
     Stopping,
     #[error("the cluster is not bootstrapped")]
     NotBootstrapped,
+    #[error(
+        "the cluster has feature level {level}, and rises to {FLOOR} once a majority of its nodes runs this version; start the other nodes \
+         with it, or use `flotilla ctl recover` if they are lost"
+    )]
+    BelowFloor { level: u32 },
     #[error("this node was removed from the cluster; stop it, or start it with an empty data directory to join again")]
     Removed,
     #[error(
@@ -77,6 +83,8 @@ impl HealthSnapshot {
             Some(NotReady::NotBootstrapped)
         } else if self.meta.removed_stores.contains_key(&self.store.0) {
             Some(NotReady::Removed)
+        } else if !self.meta.is_at_floor() {
+            Some(NotReady::BelowFloor { level: self.meta.level })
         } else if self.has_wrong_key() {
             Some(NotReady::WrongKey)
         } else if let Some(impairment) = impairment.filter(|_| self.nodes_at_fault().contains_key(&self.store)) {

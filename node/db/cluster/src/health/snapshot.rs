@@ -195,7 +195,7 @@ impl HealthSnapshot {
         &self.seen.own
     }
 
-    /// Returns the problems that another store reported last. Nodes of older versions report none.
+    /// Returns the problems that another store reported last.
     #[must_use]
     pub fn conditions(&self, store: StoreId) -> Option<&Conditions> {
         self.seen.peers.get(&store)?.conditions.as_ref()

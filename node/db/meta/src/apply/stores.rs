@@ -50,6 +50,11 @@ impl MetaState {
             let reason = format!("store {} is of feature level {}", behind.store_id, behind.report.level);
             return MetaResponse::Conflict { id: level.to_string(), reason };
         }
+        self.migrate_to(level)
+    }
+
+    /// Raises the level, whatever the stores have reported.
+    pub(super) fn migrate_to(&mut self, level: u32) -> MetaResponse {
         if level > self.level {
             let begins_encrypting = (crate::LEVEL_KEYS..crate::LEVEL_ENCRYPTED_STATE).contains(&self.level)
                 && level >= crate::LEVEL_ENCRYPTED_STATE
@@ -161,5 +166,30 @@ mod tests {
         assert!(matches!(make_known(&mut state, "disk-1", Some(1)), MetaResponse::Conflict { .. }));
         state.apply(MetaCommand::RaiseLevel { level });
         assert_eq!(state.level, level + 1, "it never falls");
+    }
+
+    #[test]
+    fn c1_the_floor_is_reached_by_the_same_migrations_without_the_absent_stores() {
+        let with_reports = |mut state: MetaState, level| {
+            state.stores.values_mut().for_each(|store| store.report.level = level);
+            state
+        };
+        assert_eq!(encode(&MetaCommand::RaiseToFloor { level: 12 })[1..], *br#"{"kind":"raise_to_floor","level":12}"#);
+        for level in 7..crate::FLOOR {
+            let mut old = MetaState { level, ..founded(&["", "", ""]) };
+            workspace(&mut old, "w", 3);
+            old.workspaces.get_mut("w").unwrap().wrapped_key = Some("key".into());
+            let (mut absent, mut upgraded) = (with_reports(old.clone(), level), with_reports(old, crate::FLOOR));
+            assert!(matches!(absent.apply(MetaCommand::RaiseLevel { level: crate::FLOOR }), MetaResponse::Conflict { .. }));
+            assert_eq!(absent.apply(MetaCommand::RaiseToFloor { level: crate::FLOOR }), MetaResponse::Done);
+            assert_eq!(upgraded.apply(MetaCommand::RaiseLevel { level: crate::FLOOR }), MetaResponse::Done);
+            assert!(absent.is_at_floor());
+            assert_eq!(absent, with_reports(upgraded, level));
+            let once = absent.clone();
+            absent.apply(MetaCommand::RaiseToFloor { level });
+            let report = absent.stores[&3].report.clone();
+            assert!(matches!(absent.apply(MetaCommand::RegisterStore { store_id: Some(3), report }), MetaResponse::Conflict { .. }));
+            assert_eq!(absent, once, "the level never falls, and an old binary does not come back");
+        }
     }
 }

@@ -46,7 +46,6 @@ pub(super) async fn call(node: &PlacementHandle, meta: &MetaState, store: u64, a
         let call = client.recovery(request(RecoveryRequest { header, to_store: store, action: encode(action) }, TIMEOUT));
         match tokio::time::timeout(TIMEOUT, call).await {
             Ok(Ok(reply)) => decode(&reply.into_inner().survey).map_err(|error| error.to_string()),
-            Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => Err("its binary is too old".to_owned()),
             Ok(Err(status)) => Err(status.message().to_owned()),
             Err(_) => Err("the request timed out".to_owned()),
         }
