@@ -51,7 +51,6 @@ mod join;
 mod key_providers;
 mod keys;
 mod large;
-mod legacy;
 mod limit_health;
 mod limits;
 mod long_queries;

@@ -123,23 +123,6 @@ fn c9_a_cardinality_explosion_stops_only_its_own_new_series_until_a_drop_rule_fr
 }
 
 #[test]
-fn c9_the_legacy_setting_makes_senders_repeat_new_series_without_memory() {
-    scenario::run(async |cluster| {
-        let node = start_one(cluster, &[SMALL, "--compat.legacy=series-memory-503"]).await;
-        let t = cluster.now_ms();
-        for first in (0..15_000).step_by(BATCH) {
-            let response = node.write("default", &requests(first..first + BATCH, t)).await;
-            if response.text.contains("fair share") {
-                response.assert_status(503);
-                write(node, "default", &requests(0..BATCH, t + 1)).await.assert_status(204);
-                return;
-            }
-        }
-        panic!("series worth more than the pool were accepted");
-    });
-}
-
-#[test]
 fn c9_across_a_reshard_at_max_series_active_series_continue_and_new_ones_stay_refused() {
     scenario::run(async |cluster| {
         let nodes @ [one, two, three] = cluster.start(&["--cluster.scale-lead=5s"]).await;

@@ -45,7 +45,7 @@ impl Refusals {
     /// Returns `refusal`, or its retryable form if the request is a write whose sender should repeat it.
     pub(super) fn for_sender(&self, node: &ApiHandle, endpoint: Endpoint, credentials: &Credentials, refusal: Refusal) -> Refusal {
         let error = match refusal {
-            Refusal::Credentials(error) if is_sent_once(endpoint) && !node.cluster().config().legacy.credentials_403 => error,
+            Refusal::Credentials(error) if is_sent_once(endpoint) => error,
             other => return other,
         };
         let (meta, now_ms) = (node.cluster().meta().get(), node.cluster().clock().now_ms());
@@ -76,7 +76,6 @@ impl Refusals {
 pub(crate) fn unless_restoring(node: &ApiHandle, endpoint: Endpoint, response: Response) -> Response {
     if response.status() == StatusCode::NOT_FOUND
         && is_sent_once(endpoint)
-        && !node.cluster().config().legacy.credentials_403
         && awaits_restore(node, &node.cluster().meta().get(), node.cluster().clock().now_ms())
     {
         return ApiError::new(ErrorType::Unavailable, "the workspace does not exist, but a restore may still bring it back")

@@ -321,9 +321,6 @@ impl<'a> WriteContext<'a> {
         if outcomes.iter().any(|outcome| matches!(outcome, PartOutcome::Final(verdict) if verdict.excess.is_some())) {
             self.node.series_refusals().note(&self.workspace.record);
         }
-        if self.node.cluster().config().legacy.series_memory_503 && matches!(self.source, Source::RemoteWrite { .. } | Source::Otlp(_)) {
-            outcomes.extend(result::lack_of_memory(&outcomes));
-        }
         let mut outcome = conclude(&self.workspace.record.id, std::mem::take(&mut split.rejected), &outcomes);
         if matches!(self.source, Source::Otlp(_)) {
             outcome.written.rejected = outcome.written.rejected.min(split.points.into());

@@ -19,7 +19,6 @@ mod features;
 mod issuers;
 mod keys;
 mod layers;
-mod legacy;
 mod machine;
 mod redacted;
 mod replacement;
@@ -51,7 +50,6 @@ pub use error::{ConfigError, Fact, Origin, Problem};
 pub use features::{FeatureError, QueryFeatures};
 pub use issuers::{ClientAuthMethod, IssuerConfig, KeySource, SsoConfig};
 pub use keys::{KeysConfig, KmsConfig, VaultConfig, VaultToken};
-pub use legacy::Legacy;
 pub use machine::Machine;
 pub use redacted::RedactedSettings;
 pub use replacement::{AlertRestore, Changes, Replacement, SizeLimit, Trial};
@@ -114,8 +112,6 @@ pub struct Config {
     pub prometheus_compat: bool,
     /// Set if the node runs with the command line of Prometheus.
     pub replacement: Option<Replacement>,
-    /// Earlier behavior that programs depend on.
-    pub legacy: Legacy,
     /// Log lines.
     pub log: LogConfig,
     /// The slow log and the export of spans.

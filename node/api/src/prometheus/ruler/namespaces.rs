@@ -58,7 +58,6 @@ pub(super) async fn get(
         }
     }
     let version = namespace.as_ref().and_then(|name| workspace.record.service.rules.get(name)).map(Definition::tag);
-    let is_required = namespace.is_some() || node.cluster().config().legacy.empty_rules_404;
     let render = move || {
         let mut namespaces: Vec<(&String, Vec<RuleGroup>)> = match &namespace {
             Some(name) => vec![(name, groups_of(stored.first().map(|(_, stored)| stored), options)?)],
@@ -73,7 +72,7 @@ pub(super) async fn get(
                 .ok_or_else(no_group);
         }
         namespaces.retain(|(_, groups)| !groups.is_empty());
-        if namespaces.is_empty() && is_required {
+        if namespaces.is_empty() && namespace.is_some() {
             return Err(not_found("no rule groups found"));
         }
         Ok((namespaces_to_yaml(namespaces.iter().map(|(name, groups)| (name.as_str(), groups.as_slice()))), version))

@@ -5,7 +5,7 @@ use crate::metrics;
 use crate::route::{PartOutcome, RouteError};
 use crate::split::{Contents, Findings};
 use crate::verdict::Rejections;
-use tsdb::verdict::{PartVerdict, SeriesLimit};
+use tsdb::verdict::PartVerdict;
 
 /// The result of a write, together with what it stored: the valid samples of a rejected write stay.
 #[derive(Debug)]
@@ -106,16 +106,6 @@ pub(super) fn conclude(workspace: &str, mut rejected: Rejections, outcomes: &[Pa
         return WriteOutcome::new(written, Err(WriteError::Rejected { cause: RejectedCause::Series(rejected) }));
     }
     WriteOutcome::new(written, Ok(if stored == 0 && deduplicated > 0 { Accepted::Deduplicated } else { Accepted::Stored }))
-}
-
-/// Returns an outcome that makes the sender repeat the write, if a shard had no memory for some of its new series.
-pub(super) fn lack_of_memory(outcomes: &[PartOutcome]) -> Option<PartOutcome> {
-    outcomes.iter().find_map(|outcome| match outcome {
-        PartOutcome::Final(PartVerdict { excess: Some(excess), .. }) if excess.kind == SeriesLimit::Memory => {
-            Some(PartOutcome::Unfinished(RouteError::Unavailable(excess.message())))
-        }
-        _ => None,
-    })
 }
 
 /// Counts the samples that a shard rejected, in a request that will not be retried.

@@ -223,7 +223,6 @@ fn read(reader: &mut Reader<'_>) -> Config {
         aws,
         prometheus_compat: reader.read(&s::COMPAT_PROMETHEUS, value::boolean),
         replacement: None,
-        legacy: reader.read(&s::COMPAT_LEGACY, super::Legacy::parse),
         log: LogConfig { level: reader.read(&s::LOG_LEVEL, LogLevel::parse), format: reader.read(&s::LOG_FORMAT, LogFormat::parse) },
         tracing: super::spans::read(reader),
         redacted: super::RedactedSettings::default(),

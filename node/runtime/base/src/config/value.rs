@@ -211,12 +211,6 @@ pub enum ValueError {
     /// Not a feature.
     #[error(transparent)]
     Feature(super::FeatureError),
-    /// Not the name of an earlier behavior.
-    #[error("{name:?} is none of {}", super::legacy::NAMES)]
-    Legacy {
-        /// The name.
-        name: String,
-    },
     /// Not a regular expression.
     #[error("{text:?}: {error}")]
     Regex {

@@ -76,7 +76,6 @@ pub(super) async fn send(node: &RulesHandle, workspace: &str, message: &mut Mess
     }
     match node.notifier().send(workspace, message).await {
         Ok(sent) => Outcome { receiver_data: sent.receiver_data, ..Outcome::default() },
-        Err(SendError::Moved { .. }) if node.local.config().legacy.redirects_as_delivered => Outcome::default(),
         Err(error) => Outcome {
             receiver_data: BTreeMap::new(),
             error: Some(error.to_string()),

@@ -170,8 +170,7 @@ async fn follow_external_labels(
         return Ok(());
     }
     let settings = settings::of_record(&node.definitions, workspace).await?;
-    let are_added = !node.local.config().legacy.alerts_without_external_labels;
-    let labels = settings.external_labels.iter().filter(|(_, value)| are_added && !value.is_empty());
+    let labels = settings.external_labels.iter().filter(|(_, value)| !value.is_empty());
     let labels: BTreeMap<String, String> = labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     if leader.read(|state| state.alertmanager.external_labels().is_some_and(|stored| stored.to_map() == labels)) {
         return Ok(());

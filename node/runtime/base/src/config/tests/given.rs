@@ -109,7 +109,6 @@ pub(super) const GIVEN: &[(&str, &str)] = &[
     ("cold.gcs_key_file", "/key.json"),
     ("cold.timeout", "5s"),
     ("compat.prometheus", "true"),
-    ("compat.legacy", "empty-rules-404"),
     ("log.level", "warn"),
     ("log.format", "json"),
     ("log.slow_requests", "1s"),
