@@ -12,8 +12,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::ControlMachines;
 
-/// Released versions log under this name, and operators may filter by it.
-const LOG_TARGET: &str = "rules::group::checkpoints";
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns the replicas of control groups that are open on this node.
@@ -89,12 +87,12 @@ async fn checkpoint<S: State>(node: &ClusterHandle, group: &Group, machine: Arc<
     match &written {
         Ok(Ok(Some(point))) => {
             if let Err(error) = group.checkpointed(*point).await {
-                tracing::warn!(target: LOG_TARGET, %shard, %error, "cannot purge the log of a control group");
+                tracing::warn!(%shard, %error, "cannot purge the log of a control group");
             }
         }
         Ok(Ok(None)) => {}
-        Ok(Err(error)) => tracing::error!(target: LOG_TARGET, %shard, %error, "cannot write the checkpoint of a control group"),
-        Err(error) => tracing::error!(target: LOG_TARGET, %shard, %error, "the checkpoint of a control group was aborted"),
+        Ok(Err(error)) => tracing::error!(%shard, %error, "cannot write the checkpoint of a control group"),
+        Err(error) => tracing::error!(%shard, %error, "the checkpoint of a control group was aborted"),
     }
     matches!(written, Ok(Ok(_)))
 }

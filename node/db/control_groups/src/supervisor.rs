@@ -16,8 +16,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// Released versions log under this name, and operators may filter by it.
-const LOG_TARGET: &str = "rules::group::supervisor";
 /// How often the supervisor looks for new leaderships.
 const INTERVAL: Duration = Duration::from_millis(250);
 /// The longest time before a workspace is started again after a panic.
@@ -130,7 +128,7 @@ async fn forget_panicked<L: Leader>(parts: &Parts<L>, term: &RaftTerm<L::State>)
     // The barrier applies what their tasks had committed.
     if is_any && term.confirm().await.is_ok() {
         for (workspace, _) in parts.leaders.0.lock().extract_if(.., |_, leader| has_panicked(leader)) {
-            tracing::warn!(target: LOG_TARGET, workspace, "restarting the rules and the Alertmanager of the workspace");
+            tracing::warn!(workspace, "restarting the rules and the Alertmanager of the workspace");
         }
     }
 }
@@ -182,11 +180,11 @@ async fn remove_deleted<L: Leader>(parts: &Parts<L>, term: &RaftTerm<L::State>, 
     let Ok(newest) = meta_client::newest(&parts.cluster).await else { return };
     for workspace in suspects.iter().filter(|id| is_gone(&newest, id)) {
         if let Err(error) = term.propose(workspace, L::State::REMOVE).await {
-            tracing::debug!(target: LOG_TARGET, workspace, %error, "cannot remove the alerting state of a deleted workspace");
+            tracing::debug!(workspace, %error, "cannot remove the alerting state of a deleted workspace");
         } else if blocked.contains(workspace)
             && let Err(error) = meta_client::propose(&parts.cluster, MetaCommand::FinishDeletion { id: workspace.clone(), group }).await
         {
-            tracing::debug!(target: LOG_TARGET, workspace, %error, "cannot free the ID of a deleted workspace");
+            tracing::debug!(workspace, %error, "cannot free the ID of a deleted workspace");
         }
     }
 }

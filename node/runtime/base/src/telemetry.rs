@@ -28,16 +28,6 @@ const SILENCED_TARGET: &str = "kube_";
 /// Our crates; what libraries say is logged from one level above.
 pub const OWN_TARGETS: &str = "flotilla node api api_types cli file_tools rules scraper forward cost database backup placement query ingest \
     limits control_groups documents rule_definitions storage db_client cluster meta notify fetch egress objects base raft tsdb promql";
-/// The start of a module's path, and what log lines show in its place. Operators filter by the targets that releases have logged.
-const RELEASED_TARGETS: [(&str, &str); 7] = [
-    ("cluster::health::", "cluster::progress::"),
-    ("cluster::monitor", "cluster::progress"),
-    ("scraper::", "collector::"),
-    ("placement::", "control::"),
-    ("file_tools::", "tool::"),
-    ("rule_definitions::", "rules::evaluator::"),
-    ("database::open", "node::app"),
-];
 
 /// Sends what is traced to standard error, one line each, with the name of the node.
 ///
@@ -64,11 +54,6 @@ fn filter(level: LogLevel) -> Targets {
         .with_target(RAFT_CALLS_TARGET, if level == LogLevel::Debug { libraries } else { LevelFilter::OFF })
         .with_target(SILENCED_TARGET, LevelFilter::OFF)
         .with_targets(OWN_TARGETS.split_whitespace().map(|target| (target, own)))
-}
-
-fn released_target(module: &str) -> String {
-    let renamed = RELEASED_TARGETS.iter().find_map(|(start, released)| Some(format!("{released}{}", module.strip_prefix(start)?)));
-    renamed.unwrap_or_else(|| module.to_owned())
 }
 
 /// Renders an event with the fields of the spans around it; an inner field wins over an outer one of the same name.
@@ -99,7 +84,7 @@ where
             ("ts", Value::from(time)),
             ("level", metadata.level().as_str().to_ascii_lowercase().into()),
             ("node", self.node.as_str().into()),
-            ("target", released_target(metadata.target()).into()),
+            ("target", metadata.target().into()),
             ("msg", fields.0.remove("message").unwrap_or_default()),
         ];
         let tail = fields.0.iter().map(|(key, value)| (key.as_str(), value)).filter(|(key, _)| !head.iter().any(|(taken, _)| taken == key));

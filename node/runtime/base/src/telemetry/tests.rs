@@ -77,16 +77,3 @@ fn libraries_speak_one_level_above() {
     assert_eq!(line.lines().count(), 1, "{line}");
     assert!(line.contains("msg=\"became leader\""), "{line}");
 }
-
-#[test]
-fn modules_that_have_moved_log_under_their_released_targets() {
-    let lines = logged(LogFormat::Logfmt, LogLevel::Info, || {
-        tracing::info!(target: "scraper::file::leader", "a");
-        tracing::info!(target: "placement::mover", "b");
-        tracing::info!(target: "rule_definitions::settings", "c");
-        tracing::info!(target: "database::open", "d");
-        tracing::info!(target: "meta::placement", "e");
-    });
-    let targets: Vec<_> = lines.split(' ').filter_map(|pair| pair.strip_prefix("target=")).collect();
-    assert_eq!(targets, ["collector::file::leader", "control::mover", "rules::evaluator::settings", "node::app", "meta::placement"]);
-}
