@@ -128,7 +128,6 @@ pub enum CtlCommand {
     /// Evaluate a PromQL expression at one time or over a range.
     Query(super::ctl::QueryArgs),
     /// List, create and expire silences.
-    #[command(alias = "silences")]
     Silence(super::ctl::SilenceArgs),
     /// List the nodes.
     Nodes,
@@ -289,12 +288,6 @@ pub enum CtlCommand {
         /// Which.
         #[command(subcommand)]
         command: CertsCommand,
-    },
-    /// The same as `operator cancel`.
-    #[command(hide = true)]
-    Cancel {
-        /// Shard ID.
-        shard: u64,
     },
 }
 

@@ -351,7 +351,7 @@ fn request(command: &CtlCommand) -> (Method, String, Vec<(&'static str, String)>
             let arn = kms_key_arn.iter().map(|arn| ("kmsKeyArn", arn.clone())).collect();
             (Method::POST, format!("workspaces/{workspace}/key/rewrap"), arn)
         }
-        CtlCommand::Cancel { shard } | CtlCommand::Operator { command: Some(OperatorCommand::Cancel { shard }) } => {
+        CtlCommand::Operator { command: Some(OperatorCommand::Cancel { shard }) } => {
             (Method::POST, format!("operators/{shard}/cancel"), Vec::new())
         }
     }
@@ -415,7 +415,6 @@ mod tests {
             ("operator", "GET operators"),
             ("operators", "GET operators"),
             ("operator cancel 7", "POST operators/7/cancel"),
-            ("cancel 7", "POST operators/7/cancel"),
             ("workspaces", "GET workspaces"),
             ("workspace", "GET workspaces"),
             ("workspace ws-1 --json", "GET workspaces/ws-1"),

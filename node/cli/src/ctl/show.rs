@@ -54,7 +54,7 @@ pub(super) fn show(command: &CtlCommand, data: &Value) -> Result<String, CtlErro
         }
         CtlCommand::Drain { cancel: false, .. } => "draining: `flotilla ctl nodes` shows when it is drained".to_owned(),
         CtlCommand::Move { .. } => "started: `flotilla ctl operators` shows its progress".to_owned(),
-        CtlCommand::Cancel { .. } | CtlCommand::Operator { command: Some(OperatorCommand::Cancel { .. }) } => {
+        CtlCommand::Operator { command: Some(OperatorCommand::Cancel { .. }) } => {
             "cancelling, unless the change has already completed".to_owned()
         }
         CtlCommand::ConfirmOriginal => String::from(if field::<bool>(data, "isChanged")? { "confirmed" } else { "nothing to confirm" }),
