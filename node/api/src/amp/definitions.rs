@@ -80,7 +80,7 @@ pub(super) async fn describe_namespace(node: &ApiHandle, input: &Input) -> Resul
 pub(super) async fn list_namespaces(node: &ApiHandle, input: &Input, granted: &Granted) -> Result<Response, ControlError> {
     let (id, page) = (input.workspace(), input.page()?);
     let (_, workspace) = described(node, id).await?;
-    let (prefix, after) = (input.param("name").unwrap_or(""), page::start(input, id, |name| workspace.service.rules.contains_key(name))?);
+    let (prefix, after) = (input.param("name").unwrap_or(""), page::start(input, id)?);
     let hidden = granted.hidden_namespaces(node, workspace.service.rules.keys());
     let mut matching =
         workspace.service.rules.iter().filter(|(name, _)| name.as_str() > after && name.starts_with(prefix) && !hidden.contains(*name));

@@ -1,6 +1,4 @@
 //! Pagination tokens: the name of the last item of a page, then a checksum that ties the token to its list.
-//!
-//! The name comes first so that a node of an older version, which compares the whole token with names, continues at the same item.
 
 use super::ControlError;
 use super::input::Input;
@@ -13,13 +11,11 @@ pub(super) fn token(list: &str, last: &str) -> String {
     format!("{last}{SEPARATOR}{:016x}", xxh3_64(format!("{list}/{last}").as_bytes()))
 }
 
-/// Returns the name after which the requested page starts; empty for the first page. Older versions issue the bare name of an item as
-/// the token, which is accepted if `exists` finds it.
-pub(super) fn start<'a>(input: &'a Input, list: &str, exists: impl FnOnce(&str) -> bool) -> Result<&'a str, ControlError> {
+/// Returns the name after which the requested page starts; empty for the first page.
+pub(super) fn start<'a>(input: &'a Input, list: &str) -> Result<&'a str, ControlError> {
     let Some(given) = input.param("nextToken") else { return Ok("") };
     match given.rsplit_once(SEPARATOR) {
         Some((last, _)) if token(list, last) == given => Ok(last),
-        _ if exists(given) => Ok(given),
         _ => Err(ControlError::field("nextToken", "not a token that this operation returned")),
     }
 }

@@ -113,7 +113,7 @@ async fn key_under(node: &ApiHandle, id: &str, arn: &str) -> Result<String, Cont
 pub(super) async fn list(node: &ApiHandle, input: &Input) -> Result<Response, ControlError> {
     let page = input.page()?;
     let meta = newest(node.cluster()).await?;
-    let (prefix, after) = (input.param("alias").unwrap_or(""), page::start(input, "workspaces", |id| meta.workspaces.contains_key(id))?);
+    let (prefix, after) = (input.param("alias").unwrap_or(""), page::start(input, "workspaces")?);
     let mut matching = meta.workspaces.values().filter(|w| w.id.as_str() > after && w.alias.as_deref().unwrap_or("").starts_with(prefix));
     let shown: Vec<&WorkspaceRecord> = matching.by_ref().take(page).collect();
     let mut body = json!({"workspaces": shown.iter().map(|w| workspace_summary(node, w)).collect::<Vec<_>>()});

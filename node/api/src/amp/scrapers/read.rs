@@ -41,7 +41,7 @@ pub(in crate::amp) async fn describe(node: &ApiHandle, input: &Input, granted: &
 pub(in crate::amp) async fn list(node: &ApiHandle, input: &Input, granted: &Granted) -> Result<Response, ControlError> {
     let page = input.page()?;
     let meta = newest(node.cluster()).await?;
-    let after = page::start(input, LIST, |id| meta.scraper(id).is_some())?;
+    let after = page::start(input, LIST)?;
     let passes =
         |filter: &str, value: Option<&str>| input.params(filter).next().is_none() || input.params(filter).any(|one| Some(one) == value);
     let mut candidates = BTreeMap::new();
