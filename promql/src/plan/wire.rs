@@ -20,14 +20,10 @@ use model::Matcher;
 use prost::Message;
 use std::sync::Arc;
 
-/// Version of the encoding: the newest. Only fragments that are too deep or too large for older nodes have it.
+/// Version of the encoding.
 const VERSION: u32 = 5;
-/// Nodes of a fragment of an older version.
-const OLDER_NODES_MAX: usize = 20_000;
-/// The first version in which series can have a common label.
-const VERSION_LABELLED: u32 = 4;
-/// Version of fragments without one, which older nodes read.
-const VERSION_PLAIN: u32 = 3;
+/// The lowest version that is read. Version 0.5.0 marks most fragments as 3 or 4, which are subsets of 5.
+const VERSION_MIN: u32 = 3;
 
 /// Why bytes are no fragment that this node can compute.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -186,17 +182,6 @@ const BINARY: u32 = 9;
 const STEP_INVARIANT: u32 = 10;
 
 impl Fragment {
-    /// The oldest version that can express the fragment. Nodes before version 5 recurse along the whole of a chain.
-    fn version(&self) -> u32 {
-        if self.plan.nodes.len() > OLDER_NODES_MAX || self.plan.depth(usize::MAX) > super::logical::DEPTH_MAX {
-            VERSION
-        } else if self.label.is_some() {
-            VERSION_LABELLED
-        } else {
-            VERSION_PLAIN
-        }
-    }
-
     /// The fragment as bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -206,7 +191,7 @@ impl Fragment {
             Export::Raw(select) => WireExport { form: 3, of: select.0 },
         };
         let wire = WireFragment {
-            version: self.version(),
+            version: VERSION,
             params: Some(self.plan.params),
             nodes: self.plan.nodes.iter().map(node_to_wire).collect(),
             selects: self.plan.selects.iter().map(select_to_wire).collect(),
@@ -222,7 +207,7 @@ impl Fragment {
     /// See [`FragmentError`].
     pub fn decode(bytes: &[u8]) -> Result<Self, FragmentError> {
         let wire = WireFragment::decode(bytes).map_err(|e| malformed(e.to_string()))?;
-        if !(VERSION_PLAIN..=VERSION).contains(&wire.version) {
+        if !(VERSION_MIN..=VERSION).contains(&wire.version) {
             return Err(unknown(format!("version {}", wire.version)));
         }
         let params = wire.params.ok_or_else(|| malformed("no times"))?;

@@ -54,13 +54,10 @@ fn the_series_that_may_be_read_travel_with_every_read() {
 }
 
 #[test]
-fn a_common_label_travels_and_only_fragments_with_one_are_of_the_newer_version() {
+fn a_common_label_travels() {
     for query in QUERIES {
-        let version = |fragment: &Fragment| WireFragment::decode(&fragment.encode()[..]).unwrap().version;
         let plain = fragment(query);
-        assert_eq!(version(&plain), VERSION_PLAIN, "{query}");
         let Some(labelled) = plain.labelled("team", "a") else { continue };
-        assert_eq!(version(&labelled), VERSION_LABELLED, "{query}");
         assert_eq!(Fragment::decode(&labelled.encode()).expect(query).label, labelled.label, "{query}");
     }
     assert!(fragment("m{team=\"b\"}").labelled("team", "a").is_none(), "no read finds a series");
@@ -75,6 +72,8 @@ fn a_fragment_of_another_version_or_with_an_unknown_operator_is_refused_as_such(
     };
     let is_unknown = |outcome| matches!(outcome, Err(FragmentError::Unknown { .. }));
     assert!(is_unknown(encode(&|wire| wire.version = VERSION + 1)));
+    assert!(is_unknown(encode(&|wire| wire.version = VERSION_MIN - 1)));
+    assert!((VERSION_MIN..=VERSION).all(|version| encode(&|wire| wire.version = version).is_ok()));
     assert!(is_unknown(encode(&|wire| wire.nodes[0].kind = 77)));
     assert!(is_unknown(encode(&|wire| wire.nodes[1].operator = 7_000)));
     assert!(is_unknown(encode(&|wire| wire.exports[0].form = 9)));
@@ -116,12 +115,11 @@ proptest! {
 }
 
 #[test]
-fn only_chains_that_older_nodes_cannot_evaluate_have_the_newest_version() {
-    for (operators, version) in [(499, VERSION_PLAIN), (500, VERSION), (5_000, VERSION)] {
+fn long_chains_travel() {
+    for operators in [500, 5_000] {
         let expr = crate::parse(&format!("m{}", " + m".repeat(operators))).unwrap();
         let plan = Plan::new(&expr, QueryParams::instant(0)).unwrap();
         let encoded = Fragment { plan: Arc::new(plan), exports: Vec::new(), label: None }.encode();
-        assert_eq!(WireFragment::decode(&encoded[..]).unwrap().version, version, "{operators}");
-        assert!(Fragment::decode(&encoded).is_ok());
+        assert!(Fragment::decode(&encoded).is_ok(), "{operators}");
     }
 }
