@@ -153,7 +153,7 @@ fn description(workspace: &WorkspaceRecord) -> Value {
         .collect();
     let windows = api_types::workspace::Windows {
         out_of_order_time_window_in_seconds: workspace.limits.out_of_order_window_ms / 1000,
-        late_window_in_seconds: Some(workspace.limits.late_window_ms / 1000),
+        late_window_in_seconds: workspace.limits.late_window_ms / 1000,
     };
     let others = json!({
         "status": active(),

@@ -46,6 +46,5 @@ pub struct Status {
     /// The inhibiting alerts.
     pub inhibited_by: Vec<Fingerprint>,
     /// The names of time intervals.
-    #[serde(default)]
     pub muted_by: Vec<String>,
 }

@@ -31,22 +31,18 @@ pub struct Job {
     /// The progress of an upload.
     pub shards: Option<UploadedShards>,
     /// The workspaces that it skipped.
-    #[serde(default)]
     pub left_out: Vec<LeftOut>,
     /// The workspaces whose silences it skipped.
-    #[serde(default)]
     pub without_silences: Vec<LeftOut>,
     /// The damage that it found.
     pub damaged: Vec<String>,
     /// The samples that were past retention.
     pub expired_samples: u64,
     /// The samples that a wrong clock dated in the future.
-    #[serde(default)]
     pub future_samples: u64,
     /// The restored workspaces.
     pub workspaces: Vec<String>,
     /// The gaps of the backup, or of the restored workspaces.
-    #[serde(default)]
     pub gaps: Vec<Gap>,
     /// The credentials that a restore has brought back, for callers who may see them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -54,7 +50,6 @@ pub struct Job {
     /// The restored workspaces whose rules are paused.
     pub paused_rules: Vec<String>,
     /// The restored scrapers that are paused.
-    #[serde(default)]
     pub paused_scrapers: Vec<String>,
     /// The restored workspaces that have paused remote write destinations.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -162,16 +157,12 @@ pub struct Summary {
     /// Its workspaces.
     pub workspaces: Vec<BackedUpWorkspace>,
     /// The gaps that they had.
-    #[serde(default)]
     pub gaps: Vec<Gap>,
     /// The workspaces that it lacks.
-    #[serde(default)]
     pub left_out: Vec<LeftOut>,
     /// The workspaces whose silences it lacks.
-    #[serde(default)]
     pub without_silences: Vec<LeftOut>,
     /// The workspaces that no other undamaged backup has.
-    #[serde(default)]
     pub only_copy_of: Vec<String>,
 }
 

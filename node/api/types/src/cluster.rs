@@ -20,7 +20,6 @@ pub struct Node {
     /// Whether it is reachable and accepts replicas.
     pub state: Open<NodeState>,
     /// Why it makes little or no progress, if it is impaired.
-    #[serde(default)]
     pub impairment: Option<String>,
     /// Since when it is unreachable.
     pub silent_since_ms: Option<i64>,
@@ -186,7 +185,6 @@ pub struct Workspace {
     /// The external key that wraps it.
     pub kms_key_arn: Option<String>,
     /// The times for which samples are missing.
-    #[serde(default)]
     pub gaps: Vec<Gap>,
 }
 

@@ -1,8 +1,8 @@
 //! The answers that handlers write and `flotilla ctl` reads.
 //!
-//! A new `ctl` talks to older nodes during an upgrade, and an older one to newer nodes. Therefore:
+//! A new `ctl` talks to nodes of the last release during an upgrade, and the `ctl` of that release to new nodes. Therefore:
 //!
-//! - A field that some release did not send is an `Option` or has `#[serde(default)]`. Any other missing field is an error.
+//! - A field that the last release does not always send is an `Option` or has `#[serde(default)]`. Any other missing field is an error.
 //! - Unknown fields are ignored, so the records of `meta` that deny them are not used here. A set of names is [`Open`] or a `String`.
 //!
 //! Handlers write these types through `json!`, which sorts the keys, unless a type says otherwise. A type with the

@@ -56,7 +56,6 @@ pub struct Backfilled {
     /// The samples whose timestamp has another value.
     pub conflicting: u64,
     /// The samples that another HA replica covers.
-    #[serde(default)]
     pub deduplicated: u64,
     /// The samples that relabel rules drop.
     pub dropped: u64,

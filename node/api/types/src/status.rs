@@ -6,12 +6,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Status {
-    /// `healthy`, `degraded` or `down`. Older nodes send none.
-    pub verdict: Option<String>,
-    /// `full`, `reduced` or `none`. Older nodes send none.
-    pub redundancy: Option<String>,
+    /// `healthy`, `degraded` or `down`.
+    pub verdict: String,
+    /// `full`, `reduced` or `none`.
+    pub redundancy: String,
     /// The reasons for the verdict.
-    #[serde(default)]
     pub problems: Vec<Problem>,
     /// `None` until the cluster is bootstrapped.
     pub cluster_id: Option<String>,
@@ -28,8 +27,7 @@ pub struct Status {
     /// The unreachable nodes.
     pub silent_nodes: Vec<u64>,
     /// All other nodes have answered within this time.
-    #[serde(default)]
-    pub longest_silence_ms: Option<u64>,
+    pub longest_silence_ms: u64,
     /// The number of workspaces.
     pub workspaces: usize,
     /// The nodes that may still store a replaced wrapping of a key.
@@ -46,7 +44,6 @@ pub struct Status {
     /// The groups that have all their replicas available.
     pub groups_at_target: usize,
     /// The replicas that do not count toward the target.
-    #[serde(default)]
     pub unavailable_replicas: Vec<UnavailableReplica>,
     /// The groups that have a replica on the answering node.
     pub groups_here: usize,
@@ -55,7 +52,6 @@ pub struct Status {
     /// The replica changes in progress.
     pub changes: usize,
     /// Sentences for operators.
-    #[serde(default)]
     pub warnings: Vec<String>,
     /// Sentences for operators that do not affect the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

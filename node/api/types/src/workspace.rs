@@ -61,8 +61,8 @@ pub struct LabelSetUsage {
 pub struct Windows {
     /// The out-of-order window.
     pub out_of_order_time_window_in_seconds: i64,
-    /// The late window. The first release has none.
-    pub late_window_in_seconds: Option<i64>,
+    /// The late window.
+    pub late_window_in_seconds: i64,
 }
 
 /// What ingest rules would do to the series of a workspace.
@@ -131,7 +131,6 @@ pub struct Uploaded {
     pub selectors: usize,
     /// The expressions that could not be analyzed.
     pub unparsed: Vec<Unparsed>,
-    /// The panels that the viewer cannot show. Older nodes omit the field.
-    #[serde(default)]
+    /// The panels that the viewer cannot show.
     pub unsupported_panels: Vec<documents::dashboards::UnsupportedPanel>,
 }

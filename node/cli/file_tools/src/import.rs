@@ -120,15 +120,9 @@ struct Status {
     now_ms: i64,
     retention_ms: i64,
     oldest_ms: i64,
-    #[serde(default)]
     retention_rules: Vec<RetentionRule>,
-    /// `None` from an older server.
-    ha_deduplication: Option<bool>,
-    /// Whether the shards keep the samples of an HA replica from interleaving with stored ones.
-    #[serde(default)]
-    merges_replicas: bool,
+    ha_deduplication: bool,
     /// Whether the workspace has remote write destinations.
-    #[serde(default)]
     forwards: bool,
 }
 
@@ -241,7 +235,7 @@ fn import(args: &ImportArgs, runtime: &Runtime, progress: &Progress) -> Result<O
     let target = if args.takeover { server.path().to_owned() } else { server.name("") };
     (ORDER_VERSION, target, status.retention_ms, &status.retention_rules, &args.selection, &args.labels, args.skip_damaged)
         .hash(&mut fingerprint);
-    let merges_ha_pairs = status.ha_deduplication.unwrap_or(true);
+    let merges_ha_pairs = status.ha_deduplication;
     merges_ha_pairs.hash(&mut fingerprint);
     let mut survey = Survey {
         status: &status,
@@ -279,7 +273,6 @@ fn import(args: &ImportArgs, runtime: &Runtime, progress: &Progress) -> Result<O
     let settings = sender::Settings {
         labels: &args.labels,
         merges_ha_pairs,
-        merges_replicas: status.merges_replicas,
         tmp_dir: &tmp_dir,
         oldest_ms: status.oldest_ms,
         concurrency: args.concurrency.into(),

@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 /// The answer of `access/caller`.
 #[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(rename_all = "camelCase")]
 pub(super) struct CallerView {
     pub(super) workspaces: Vec<VisibleWorkspace>,
     pub(super) is_trial: bool,

@@ -27,7 +27,6 @@ pub(super) mod tests {
     use api_types::status::Status;
     use serde_json::json;
 
-    /// A node as the first release lists it.
     pub(in crate::ctl) fn node(id: u64, name: &str, state: &str, replicas: u64) -> Node {
         let node = json!({
             "id": id, "name": name, "zone": "", "state": state, "level": 1, "replicas": replicas, "groupsMax": 9, "preferredLeader": 0,
@@ -36,20 +35,21 @@ pub(super) mod tests {
         decode(&node).unwrap()
     }
 
-    /// A job as the first release with backups lists it.
     pub(in crate::ctl) fn job(state: &str, error: &str) -> Job {
         let job = json!({
             "id": "j", "kind": "create", "backup": "j", "state": state, "started": "t", "updated": "t", "error": error, "bytes": 1,
-            "totalBytes": 2, "shards": null, "damaged": [], "expiredSamples": 0, "workspaces": [], "pausedRules": [],
+            "totalBytes": 2, "shards": null, "damaged": [], "expiredSamples": 0, "workspaces": [], "pausedRules": [], "leftOut": [],
+            "withoutSilences": [], "futureSamples": 0, "gaps": [], "pausedScrapers": [],
         });
         decode(&job).unwrap()
     }
 
-    fn status_of_the_first_release() -> Value {
+    fn status_of_the_last_release() -> Value {
         json!({
-            "clusterId": "c", "revision": 9, "level": 1, "node": 1, "metaLeader": 1, "nodes": 3, "silentNodes": [], "workspaces": 1,
+            "clusterId": "c", "revision": 9, "level": 12, "node": 1, "metaLeader": 1, "nodes": 3, "silentNodes": [], "workspaces": 1,
             "nodesWithOldKeys": [], "shards": 3, "replicationTarget": 3, "groups": 4, "groupsAtTarget": 2, "groupsHere": 4,
-            "groupsWithoutLeaderHere": [], "changes": 0, "ready": true,
+            "groupsWithoutLeaderHere": [], "changes": 0, "ready": true, "verdict": "degraded", "redundancy": "reduced", "problems": [],
+            "longestSilenceMs": 0, "unavailableReplicas": [], "warnings": [],
         })
     }
 
@@ -62,22 +62,22 @@ pub(super) mod tests {
     fn an_answer_without_a_count_is_an_error_that_names_it() {
         for count in ["groups", "groupsAtTarget", "groupsHere"] {
             assert_eq!(
-                error_without::<Status>(status_of_the_first_release(), count),
+                error_without::<Status>(status_of_the_last_release(), count),
                 format!("unexpected response: missing field `{count}`")
             );
         }
-        let mut status = status_of_the_first_release();
+        let mut status = status_of_the_last_release();
         status["groups"] = Value::Null;
         assert!(decode::<Status>(&status).unwrap_err().to_string().contains("groups: invalid type: null"));
         assert!(field::<Vec<Node>>(&json!({}), "data").unwrap_err().to_string().contains("missing field `data`"));
     }
 
     #[test]
-    fn answers_of_older_and_newer_nodes_are_read() {
-        let mut status = status_of_the_first_release();
+    fn answers_of_the_last_release_and_of_newer_nodes_are_read() {
+        let mut status = status_of_the_last_release();
         status["addedLater"] = json!(1);
         let status: Status = decode(&status).unwrap();
-        assert_eq!((status.is_ready(), status.groups_below_target(), status.verdict), (true, 2, None));
+        assert_eq!((status.is_ready(), status.groups_below_target(), status.verdict.as_str()), (true, 2, "degraded"));
         let state = node(1, "n", "asleep", 0).state;
         assert!(state != NodeState::Up && state.to_string() == "asleep");
         assert_eq!(job("paused", "").state.to_string(), "paused");
@@ -87,7 +87,8 @@ pub(super) mod tests {
     fn a_backup_has_either_all_its_counts_or_an_error() {
         let readable = json!({
             "id": "b", "cluster": "c", "isOwn": true, "started": "t", "finished": "t", "isScheduled": false, "isWholeCluster": true,
-            "isEncrypted": false, "bytes": 1, "samples": 2, "workspaces": [{"id": "w", "alias": null}],
+            "isEncrypted": false, "bytes": 1, "samples": 2, "workspaces": [{"id": "w", "alias": null}], "gaps": [], "leftOut": [],
+            "withoutSilences": [], "onlyCopyOf": [],
         });
         assert!(matches!(decode::<Backup>(&readable).unwrap().contents, Contents::Readable(summary) if summary.samples == 2));
         assert!(error_without::<Backup>(readable, "samples").contains("missing field `samples`"));

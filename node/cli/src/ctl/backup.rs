@@ -159,11 +159,6 @@ fn request(command: &BackupCommand) -> (Method, String, Vec<(&'static str, Strin
 pub(super) async fn run(args: &CtlArgs, BackupArgs { command }: &BackupArgs) -> Result<String, CtlError> {
     let (caller, (method, path, mut query, waits)) = (Caller::new(args)?, request(command));
     if matches!(command, BackupCommand::Restore(RestoreArgs { disable_credentials: true, .. })) {
-        // An older node would ignore the parameter, and enable everything.
-        let status: api_types::status::Status = caller.get("cluster/status").await?;
-        if status.level < meta::LEVEL_DISABLED_CREDENTIALS {
-            return Err(CtlError::Refused("--disable-credentials is available once every node is upgraded".to_owned()));
-        }
         query.push(("disableCredentials", "true".to_owned()));
     }
     let mut data = caller.ask(method, &format!("cluster/{path}"), &query).await?;

@@ -2,7 +2,7 @@
 
 mod show;
 
-use super::answer::decode;
+use super::answer::{decode, field};
 use super::session::{PAUSE, Session, body_of, duration};
 use super::{Caller, CtlError};
 use crate::args::CtlArgs;
@@ -110,8 +110,7 @@ async fn after(caller: &Caller, workspace: &str, value: Option<&Value>) -> Resul
         body_of(&caller.send_json(Method::PATCH, &path, &json!({SETTING: value})).await?)?;
     }
     let body = body_of(&caller.client.ask(Method::GET, &format!("{}/{path}", caller.url), &[], &caller.credentials).await?)?;
-    let days = body["workspaceConfiguration"].get(SETTING);
-    days.cloned().ok_or_else(|| CtlError::Refused("this node runs a version without the cold tier".to_owned()))
+    field(&body["workspaceConfiguration"], SETTING)
 }
 
 /// Returns the last report with its JSON: once the verification is done, or once errors have kept it from progressing for too long.

@@ -162,7 +162,7 @@ impl DebugBundle {
 fn content_of(response: Result<Response<Bytes>, CtlError>) -> Result<Bytes, CtlError> {
     let response = response?;
     if response.status() == StatusCode::NOT_FOUND && !response.headers().contains_key("x-go-pprof") {
-        return Err(CtlError::Refused("the node at --url runs an older version, or a proxy hides this route".to_owned()));
+        return Err(CtlError::Refused("a proxy in front of the node at --url hides this route".to_owned()));
     }
     read(&response)?;
     Ok(response.into_body())

@@ -7,8 +7,6 @@ const COUNTED_KINDS: [&str; 6] =
     ["node_unreachable", "replicas_unavailable", "under_replicated", "replica_without_leader", "warning", "node_not_ready"];
 
 /// Says in one sentence whether the cluster is healthy, as the node that sent `status` sees it.
-///
-/// The node's verdict decides. The status of an older node has none, and is healthy if its fields show no reason.
 pub(super) fn summary(status: &Status) -> String {
     let counted = [
         (status.silent_nodes.len(), "unreachable node"),
@@ -25,10 +23,9 @@ pub(super) fn summary(status: &Status) -> String {
     let kinds = status.problems.iter().map(|problem| problem.kind.as_str()).filter(|kind| !COUNTED_KINDS.contains(kind));
     reasons.extend(kinds.map(|kind| kind.replace('_', " ")));
     reasons.dedup();
-    match status.verdict.as_deref() {
-        Some("healthy") => "The cluster is healthy.".to_owned(),
-        None if reasons.is_empty() => "The cluster is healthy.".to_owned(),
-        Some(verdict) if reasons.is_empty() => format!("The cluster is not healthy: it is {verdict}."),
+    match status.verdict.as_str() {
+        "healthy" => "The cluster is healthy.".to_owned(),
+        verdict if reasons.is_empty() => format!("The cluster is not healthy: it is {verdict}."),
         _ => format!("The cluster is not healthy: {}.", reasons.join(", ")),
     }
 }
@@ -54,20 +51,21 @@ mod tests {
     fn the_verdict_of_the_node_decides_and_its_problems_are_named_once() {
         let problem =
             |kind: &str| Problem { kind: kind.into(), summary: "It fails.".into(), runbook: "page#section".into(), ..Problem::default() };
-        let mut status = Status { silent_nodes: vec![2], verdict: Some("down".into()), ..ready() };
+        let mut status = Status { silent_nodes: vec![2], verdict: "down".into(), ..ready() };
         status.problems = ["no_quorum", "no_quorum", "node_unreachable", "warning"].map(problem).into();
         status.problems[0].impact = Some("Users cannot write.".into());
         assert_eq!(summary(&status), "The cluster is not healthy: 1 unreachable node, no quorum.");
         let lines: Vec<String> = problem_lines(&status).collect();
         assert_eq!((lines.len(), lines[0].as_str()), (3, "PROBLEM: It fails. Users cannot write. Runbook: page#section"));
-        let status = Status { verdict: Some("degraded".into()), problems: vec![problem("replica_without_leader")], ..ready() };
+        let status = Status { verdict: "degraded".into(), problems: vec![problem("replica_without_leader")], ..ready() };
         assert_eq!(summary(&status), "The cluster is not healthy: it is degraded.");
     }
 
     #[test]
-    fn the_summary_of_an_older_node_names_every_reason() {
-        let mut status = Status { groups: 7, groups_at_target: 7, ..ready() };
+    fn the_summary_names_every_reason() {
+        let mut status = Status { verdict: "healthy".into(), groups: 7, groups_at_target: 7, ..ready() };
         assert_eq!(summary(&status), "The cluster is healthy.");
+        status.verdict = "degraded".into();
         (status.silent_nodes, status.unavailable_replicas, status.groups_at_target) = (vec![2], vec![UnavailableReplica::default(); 2], 5);
         (status.groups_without_leader_here, status.warnings, status.ready) =
             (vec![3], vec!["a".into()], Readiness::Missing("no leader".into()));

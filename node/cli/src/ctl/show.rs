@@ -74,7 +74,7 @@ pub(super) fn show(command: &CtlCommand, data: &Value) -> Result<String, CtlErro
 /// The summary, the fields of the status, then each problem, warning and note on a line of its own. A person gets the fields last.
 fn status(data: &Value, is_for_person: bool) -> Result<String, CtlError> {
     let status: Status = decode(data)?;
-    // The fields come from the JSON, so that those of a newer node are shown and those that an older one lacks are not.
+    // The fields come from the JSON, so that those of a newer node are shown.
     let mut fields = data.clone();
     if let Some(fields) = fields.as_object_mut() {
         fields.retain(|name, _| {

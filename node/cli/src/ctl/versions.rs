@@ -77,7 +77,7 @@ pub(super) async fn reporting_removed<T>(args: &CtlArgs, load: impl Future<Outpu
         return load.await;
     };
     let Some(caller) = Caller::new(args).ok().filter(|_| !args.json && confirm::is_typed_at_a_terminal()) else { return load.await };
-    // A caller who may not list versions, or an older server, gets no report.
+    // A caller who may not list versions gets no report.
     let ids = async || {
         let response =
             caller.client.ask(Method::GET, &format!("{}/{}", caller.url, path(workspace)), &[], &caller.credentials).await.ok()?;

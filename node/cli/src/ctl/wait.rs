@@ -15,8 +15,6 @@ use tokio::time::Instant;
 
 /// A node that is known not to have served for this long is safe to stop. It exceeds the duration of an election.
 const UNREADY_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long a node of version 0.2.0 or earlier may count a dead node as available.
-const UNREPORTED_SILENCE: Duration = Duration::from_secs(5);
 /// How often the node is told that it waits to stop. It remembers that twice as long.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -85,7 +83,7 @@ pub(super) async fn run(args: &CtlArgs, wait: &WaitArgs) -> Result<Value, CtlErr
                 }
                 None => {
                     // A node that has just died still counts as available, so each must answer once more. This takes at most 5 s.
-                    let silence = status.longest_silence_ms.map_or(UNREPORTED_SILENCE, Duration::from_millis);
+                    let silence = Duration::from_millis(status.longest_silence_ms);
                     if silence > asked - *met_since.get_or_insert(asked) {
                         tokio::time::sleep(PAUSE).await;
                         continue;
@@ -109,7 +107,7 @@ pub(super) async fn run(args: &CtlArgs, wait: &WaitArgs) -> Result<Value, CtlErr
 
 /// Keeps other nodes from being safe to stop, if this one is to stop and has replicas.
 async fn take_lease(caller: &Caller, status: &Status, condition: Condition, progress: &mut Progress) -> Result<(), CtlError> {
-    if condition != Condition::SafeToStop || status.groups_here == 0 || status.level < meta::LEVEL_STOP_LEASE {
+    if condition != Condition::SafeToStop || status.groups_here == 0 {
         return Ok(());
     }
     let response = caller.client.ask(Method::POST, &format!("{}/cluster/stop/lease", caller.url), &[], &caller.credentials).await?;
@@ -156,9 +154,7 @@ fn interpret(response: Result<Response<Bytes>, ClientError>) -> Result<Seen, Ctl
 }
 
 fn message(status: &Status, condition: Condition) -> &'static str {
-    // The status of an older node has only the replication target.
-    let by_target = if status.replication_target >= 3 { "full" } else { "none" };
-    match (condition, status.redundancy.as_deref().unwrap_or(by_target)) {
+    match (condition, status.redundancy.as_str()) {
         (Condition::Redundant | Condition::Available, "full") => "The cluster has its full redundancy.",
         (Condition::Redundant | Condition::Available, "none") => "All replicas are available, but the cluster has no redundancy.",
         (Condition::Redundant | Condition::Available, _) => "All replicas are available, but redundancy is reduced.",
@@ -202,15 +198,14 @@ mod tests {
     fn only_a_cluster_with_full_redundancy_is_told_so() {
         let is_full = |status: Status| message(&status, Condition::Redundant).contains("full redundancy");
         assert_eq!(
-            ["full", "reduced", "none"].map(|name| is_full(Status { redundancy: Some(name.into()), ..Status::default() })),
+            ["full", "reduced", "none"].map(|name| is_full(Status { redundancy: name.into(), ..Status::default() })),
             [true, false, false]
         );
-        assert_eq!([3, 1].map(|target| is_full(Status { replication_target: target, ..Status::default() })), [true, false]);
     }
 
     #[test]
     fn a_restart_of_one_of_two_nodes_does_not_wait_for_a_third_replica() {
-        let mut status = Status { node: 1, groups: 4, groups_here: 4, redundancy: Some("reduced".into()), ..Status::default() };
+        let mut status = Status { node: 1, groups: 4, groups_here: 4, redundancy: "reduced".into(), ..Status::default() };
         status.problems = ["redundancy_reduced", "rules_paused"].map(|kind| Problem { kind: kind.into(), ..Problem::default() }).into();
         assert!(missing_redundancy(&status, Condition::Redundant).is_some());
         assert_eq!(missing_redundancy(&status, Condition::SafeToStop), None);

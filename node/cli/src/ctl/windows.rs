@@ -29,10 +29,6 @@ pub(super) async fn ask(caller: &Caller, workspace: &str, late_ms: Option<i64>, 
     let answer = caller.client.ask(Method::GET, &format!("{}/{path}", caller.url), &[], &caller.credentials).await?;
     let stored: Windows = field(&body_of(&answer)?, "workspaceConfiguration")?;
     let shown = |seconds: i64| format_duration(seconds.saturating_mul(1000));
-    let (late, out_of_order) = (stored.late_window_in_seconds.map(shown), shown(stored.out_of_order_time_window_in_seconds));
-    // A node of an older version ignores the field that it does not know.
-    if late_ms.is_some() && late.is_none() {
-        return Err(CtlError::Refused("the late window was not changed: this node runs a version that cannot set it".to_owned()));
-    }
+    let (late, out_of_order) = (shown(stored.late_window_in_seconds), shown(stored.out_of_order_time_window_in_seconds));
     Ok(json!({"late_window": late, "out_of_order_window": out_of_order}))
 }

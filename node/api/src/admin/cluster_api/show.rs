@@ -62,7 +62,7 @@ pub(in crate::admin) fn status(node: &ApiHandle, meta: &MetaState, may_see_serie
     let health = node.cluster().health();
     let reachable = node.cluster().others().into_keys().filter(|store| health.is_reachable(*store));
     let longest_silence = reachable.filter_map(|store| health.silence(store)).max().unwrap_or_default();
-    let longest_silence_ms = u64::try_from(longest_silence.as_millis()).ok();
+    let longest_silence_ms = u64::try_from(longest_silence.as_millis()).unwrap_or(u64::MAX);
     let overview = node.cluster().availability(meta);
     let at_fault = node.cluster().health().nodes_at_fault();
     let unavailable = overview
@@ -82,8 +82,8 @@ pub(in crate::admin) fn status(node: &ApiHandle, meta: &MetaState, may_see_serie
     let assessment = assess(meta, &seen);
     let notes = crate::admin::health::notes(node, meta, &seen);
     Status {
-        verdict: Some(assessment.verdict.name().to_owned()),
-        redundancy: Some(assessment.redundancy.to_owned()),
+        verdict: assessment.verdict.name().to_owned(),
+        redundancy: assessment.redundancy.to_owned(),
         problems: assessment.shown_problems(may_see_series),
         cluster_id: meta.cluster_id.clone(),
         revision: meta.revision,

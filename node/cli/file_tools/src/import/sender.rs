@@ -32,8 +32,6 @@ pub(super) struct Settings<'a> {
     pub(super) labels: &'a LabelArgs,
     /// Whether the workspace removes the replica label of HA pairs, so that their series must be merged first.
     pub(super) merges_ha_pairs: bool,
-    /// Whether the server merges an HA replica with the samples that it has.
-    pub(super) merges_replicas: bool,
     pub(super) tmp_dir: &'a Path,
     /// Chunks that end before this time are refused without being sent.
     pub(super) oldest_ms: i64,
@@ -300,13 +298,6 @@ impl<'a> Sender<'a> {
     }
 
     fn send_replica(&mut self, replica: &(usize, String), labels: &Labels, mut chunks: Vec<Chunk>) -> Result<(), TransferError> {
-        if !replica.1.is_empty() && !self.settings.merges_replicas {
-            self.note_once("=unmerged", || {
-                "warning: until all nodes are upgraded, HA replicas are merged only within one command, and interleave with samples that \
-                 the workspace has from another replica"
-                    .to_owned()
-            });
-        }
         for chunk in chunks.extract_if(.., |chunk| chunk.max_time_ms < self.settings.oldest_ms) {
             self.left_out.refuse(EXPIRED, chunk.sample_count() as u64, || format!("{labels} at {}", format_time(chunk.min_time_ms)));
         }

@@ -144,7 +144,8 @@ mod tests {
         });
         let alert = json!({
             "labels": of, "annotations": {}, "fingerprint": "00000000000000ab", "startsAt": "t", "endsAt": "t", "updatedAt": "t",
-            "receivers": [{"name": hostile}], "status": {"state": "active", "silencedBy": [], "inhibitedBy": []}, "state": "firing",
+            "receivers": [{"name": hostile}], "status": {"state": "active", "silencedBy": [], "inhibitedBy": [], "mutedBy": []},
+            "state": "firing",
             "silencedBy": [{"id": "s", "endsAt": "t", "createdBy": hostile, "comment": hostile}], "routes": [route], "events": events,
         });
         for shown in [
