@@ -14,15 +14,15 @@ impl Plan {
         std::iter::successors(Some(id), left).take_while(move |id| left(id).is_some())
     }
 
-    /// The deepest nesting of nodes, where a chain counts as `chain_max` levels at most. Operands must precede their operators.
-    pub(crate) fn depth(&self, chain_max: usize) -> usize {
+    /// The deepest nesting of nodes, where a chain counts as [`SEGMENT_OPERATORS`] levels at most. Operands must precede their operators.
+    pub(crate) fn depth(&self) -> usize {
         // For each node, its level and the number of operators above it in its chain.
         let mut levels = vec![(1, 0); self.nodes.len()];
         for (number, node) in self.nodes.iter().enumerate().rev() {
             let (level, above) = levels[number];
             for child in node.kind.children() {
                 let continues = matches!(node.kind, NodeKind::Binary { left, right, .. } if left == child && right != child);
-                let (level, above) = if continues { (level + usize::from(above < chain_max), above + 1) } else { (level + 1, 0) };
+                let (level, above) = if continues { (level + usize::from(above < SEGMENT_OPERATORS), above + 1) } else { (level + 1, 0) };
                 let known = &mut levels[child.0 as usize];
                 if level >= known.0 {
                     *known = (level, above);

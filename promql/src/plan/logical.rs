@@ -1,6 +1,6 @@
 //! From the syntax tree to the operators of a plan.
 
-use super::chain::{NODES_MAX, SEGMENT_OPERATORS};
+use super::chain::NODES_MAX;
 use super::scope::{Buckets, Scope, first_multiple_after};
 use super::select_set::SelectSet;
 use super::{Grid, Node, NodeId, NodeKind, Plan, QueryParams, RangeInput, TimeShift};
@@ -42,7 +42,7 @@ pub(super) fn build(expr: &Expr, params: QueryParams, only: Option<Range<usize>>
     let root = builder.folded(expr, grid)?;
     let Builder { nodes, selects, ineffective_sorts, .. } = builder;
     let plan = Plan { nodes, root, selects: selects.finish(), ineffective_sorts, ..Plan::empty(params) };
-    if plan.depth(SEGMENT_OPERATORS) > DEPTH_MAX {
+    if plan.depth() > DEPTH_MAX {
         return Err(PlanError::TooDeep { depth_max: DEPTH_MAX });
     }
     Ok(plan)

@@ -4,7 +4,7 @@ use super::{FragmentError, malformed};
 use crate::ast::{AggregateOp, ValueType};
 use crate::eval::function::Function;
 use crate::functions;
-use crate::plan::chain::{NODES_MAX, SEGMENT_OPERATORS};
+use crate::plan::chain::NODES_MAX;
 use crate::plan::fragment::{Export, Fragment};
 use crate::plan::{Node, NodeId, NodeKind, Plan, RangeInput, pushdown};
 
@@ -29,7 +29,7 @@ pub(super) fn check(fragment: &Fragment) -> Result<(), FragmentError> {
             return Err(malformed(format!("operator {number} does not fit its operands")));
         }
     }
-    if plan.depth(SEGMENT_OPERATORS) > DEPTH_MAX {
+    if plan.depth() > DEPTH_MAX {
         return Err(malformed("operators nest too deep"));
     }
     if fragment.exports.iter().all(|export| can_be_sent(plan, *export)) { Ok(()) } else { Err(malformed("result that cannot be sent")) }
