@@ -217,35 +217,15 @@ test("policies and trust policies are not overwritten", async ({ page, cluster, 
   await cluster.send("access/delete-policy", { name: "shared" });
 });
 
-/** Answers the requests for `routes` as a cluster below feature level 9 does. */
-const simulateUpgrade = (page: Page, routes: RegExp) =>
+/** Removes the ETag from the answers for `routes`, as some proxies do. */
+const removeEtags = (page: Page, routes: RegExp) =>
   page.route(routes, async (route) => {
-    const sent = route.request().headers();
-    const error = "If-Match and If-None-Match are available once every node is upgraded";
-    if (sent["if-match"] || sent["if-none-match"]) return route.fulfill({ status: 503, json: { status: "error", error } });
     const response = await route.fetch();
     return route.fulfill({ response, headers: Object.fromEntries(Object.entries(response.headers()).filter(([name]) => name !== "etag")) });
   });
 
-test("during an upgrade, a policy is created, but not over another one", async ({ page, cluster, open }) => {
-  const document = JSON.stringify({ Version: "2012-10-17", Statement: [{ Effect: "Deny", Action: "aps:ListRules", Resource: "*" }] });
-  await simulateUpgrade(page, /\/access\/(document|put-policy)/);
-  await open("access", { tab: "policies" });
-  await press(page, "Create policy");
-  await page.getByRole("dialog").getByLabel("Name").fill("taken");
-  await cluster.send("access/put-policy", { name: "taken", document });
-  await submit(page, "Create");
-  await expect(page.getByRole("dialog")).toContainText('the policy "taken" already exists');
-  expect(await read(cluster, "access/document?policy=taken")).toContain("Deny");
-  await page.getByRole("dialog").getByLabel("Name").fill("free");
-  await confirm(page, "Create");
-  expect(await read(cluster, "access/document?policy=free")).toContain("Allow");
-  await page.unrouteAll({ behavior: "ignoreErrors" });
-  for (const name of ["taken", "free"]) await cluster.send("access/delete-policy", { name });
-});
-
-test("during an upgrade, the Alertmanager configuration is created, and conflicts are shown", async ({ page, cluster, open }) => {
-  const { workspace, base } = await createWorkspace(cluster, "upgrade-editor");
+test("without ETags, the Alertmanager configuration is created, and conflicts are shown", async ({ page, cluster, open }) => {
+  const { workspace, base } = await createWorkspace(cluster, "untagged-editor");
   const [route, text] = [`${base}/mimir/api/v1/alerts`, page.getByLabel("alertmanager.yml")];
   const config = (name: string) => `route: {receiver: ${name}}\nreceivers: [{name: ${name}}]\n`;
   const saveOverColleague = async (name: string) => {
@@ -255,7 +235,7 @@ test("during an upgrade, the Alertmanager configuration is created, and conflict
     await expect(marked(page, "Stored version").first()).toContainText(name);
     expect(await read(cluster, route)).toContain(name);
   };
-  await simulateUpgrade(page, /\/mimir\/api\/v1\/alerts/);
+  await removeEtags(page, /\/mimir\/api\/v1\/alerts/);
   await open("alerts", { workspace, tab: "configuration" });
   await saveOverColleague("created");
   await change(cluster, "DELETE", route);
@@ -268,7 +248,7 @@ test("during an upgrade, the Alertmanager configuration is created, and conflict
   await page.reload();
   await saveOverColleague("changed");
   await press(page, "Keep my draft");
-  // The end of the upgrade is no conflict.
+  // An ETag that appears later is no conflict.
   await page.unrouteAll({ behavior: "ignoreErrors" });
   await page.reload();
   await press(page, "Save configuration");

@@ -5,8 +5,7 @@ export interface Node {
   name: string;
   zone: string;
   state: string;
-  /** Absent in the answer of an older node. */
-  impairment?: string | null;
+  impairment: string | null;
   httpAddress: string;
   freeBytes: number | null;
   isShortOfRoom: boolean;

@@ -8,7 +8,7 @@ import { ApiError, send, type Params } from "./client";
 export interface Stored<T> {
   value: T;
   exists: boolean;
-  /** Null also while the cluster is being upgraded. The browser then compares the versions. */
+  /** Null also if a proxy removes the header. The browser then compares the versions. */
   etag: string | null;
 }
 
@@ -39,7 +39,7 @@ export interface Resource<T> {
   merge?: (mine: T, base: T, stored: T) => T;
 }
 
-/** Stores `value`. The headers make the request fail if the resource is no longer `base`. They can be empty during an upgrade. */
+/** Stores `value`. The headers make the request fail if the resource is no longer `base`. They are empty if `base` exists and has no ETag. */
 export type Write<T> = (value: T, headers: Record<string, string>, base: Stored<T>) => Promise<unknown>;
 
 interface Draft<T> {
@@ -69,19 +69,9 @@ function isSameVersion<T>(one: Stored<T>, other: Stored<T>, print: Resource<T>["
   return one.etag && other.etag ? one.etag === other.etag : print(one.value) === print(other.value);
 }
 
-/** A cluster below feature level 9 refuses most conditional changes, and has then changed nothing. */
-const refusesConditions = (error: unknown) =>
-  error instanceof ApiError && error.status === 503 && /If-Match .*available once every node is upgraded/.test(error.message);
-
-/** Writes over `base` only. If the cluster cannot check that, the resource is read and compared first, which is not atomic. */
+/** Writes over `base` only. Without its ETag, the resource is read and compared first, which is not atomic. */
 async function writeOver<T>({ read, print }: Pick<Resource<T>, "read" | "print">, write: Write<T>, value: T, base: Stored<T>) {
-  if (base.etag || !base.exists) {
-    try {
-      return await write(value, base.etag ? { "If-Match": base.etag } : { "If-None-Match": "*" }, base);
-    } catch (error) {
-      if (!refusesConditions(error)) throw error;
-    }
-  }
+  if (base.etag || !base.exists) return write(value, base.etag ? { "If-Match": base.etag } : { "If-None-Match": "*" }, base);
   if (!isSameVersion(base, await read(), print)) throw new ApiError("It was changed while you were editing.", 412);
   return write(value, {}, base);
 }

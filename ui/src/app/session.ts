@@ -5,16 +5,16 @@ import { sorted } from "../lib/sort";
 export interface Caller {
   principal: string | null;
   actions: string[];
-  /** Those of `actions` that are allowed for some series only. Older nodes do not return it. */
-  restrictedActions?: string[];
+  /** Those of `actions` that are allowed for some series only. */
+  restrictedActions: string[];
   knownActions: string[];
   workspaces: { id: string; alias: string | null }[];
-  /** Whether `flotilla prometheus` refuses the changes that no flag allows. Older nodes return none of the following. */
-  refusesChanges?: boolean;
-  isTrial?: boolean;
+  /** Whether `flotilla prometheus` refuses the changes that no flag allows. */
+  refusesChanges: boolean;
+  isTrial: boolean;
   /** Which Alertmanagers notify for the workspace. */
-  alertDelivery?: "built-in" | "external" | "both" | null;
-  externalAlertmanagers?: string[];
+  alertDelivery: "built-in" | "external" | "both" | null;
+  externalAlertmanagers: string[];
 }
 
 /** A silence has no effect on external Alertmanagers. */
@@ -28,7 +28,7 @@ export function sessionOf(caller: Caller, workspace: string) {
     /** The route prefix of the workspace. */
     base: path`workspaces/${workspace}`,
     may: (action: string) => caller.actions.includes(action) && isOfUse(caller, action),
-    mayForAllSeries: (action: string) => caller.actions.includes(action) && !caller.restrictedActions?.includes(action),
+    mayForAllSeries: (action: string) => caller.actions.includes(action) && !caller.restrictedActions.includes(action),
   };
 }
 

@@ -3,7 +3,7 @@ import { useSession } from "../../app/session";
 
 /** Says where the alerts go, if that is not only the built-in Alertmanager, which this page describes. */
 export function ExternalNotice() {
-  const { alertDelivery, externalAlertmanagers = [], isTrial } = useSession();
+  const { alertDelivery, externalAlertmanagers, isTrial } = useSession();
   if (isTrial || (alertDelivery !== "external" && alertDelivery !== "both")) return null;
   return (
     <Alert role="note" className="user-text">

@@ -41,7 +41,7 @@ export async function editRules(base: string, edit: (rules: RelabelRule[]) => Re
   for (let attempt = 1; ; attempt++) {
     const response = await send(`${base}/ingest-rules`);
     const { data } = (await response.json()) as { data: IngestRuleSet };
-    // A cluster that is not fully upgraded sends no tag.
+    // A proxy may remove the tag.
     const tag = response.headers.get("ETag");
     const json = { ...data, write_relabel_configs: edit(data.write_relabel_configs) };
     try {

@@ -28,8 +28,7 @@ interface UnsupportedPanel {
 interface UploadResult {
   selectors: number;
   unparsed: unknown[];
-  /** Older nodes omit it. */
-  unsupportedPanels?: UnsupportedPanel[];
+  unsupportedPanels: UnsupportedPanel[];
 }
 
 async function upload(base: string, file: File): Promise<Outcome> {
@@ -41,7 +40,7 @@ async function upload(base: string, file: File): Promise<Outcome> {
     const problems = unparsed.length > 0 ? `, ${plural(unparsed.length, "unparsed expression")}` : "";
     return {
       unsupportedPanels,
-      color: problems || unsupportedPanels?.length ? "orange" : "green",
+      color: problems || unsupportedPanels.length > 0 ? "orange" : "green",
       text: `${file.name}: ${plural(selectors, "selector")}${problems}`,
     };
   } catch (error) {

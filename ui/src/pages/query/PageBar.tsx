@@ -50,7 +50,7 @@ export function PageBar({ page, name, etag, isEdited, isGrid, onChange }: Props)
           Edit
         </Button>
       )}
-      {!restrictedActions?.includes("aps:QueryMetrics") && <OpenDialog />}
+      {!restrictedActions.includes("aps:QueryMetrics") && <OpenDialog />}
       {page && !isGrid && may("aps:PutRulerConfig") && normalized(page).panels.length > 0 && (
         <SaveDialog page={page} name={name} etag={etag} />
       )}

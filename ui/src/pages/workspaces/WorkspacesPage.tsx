@@ -74,7 +74,7 @@ function Details({ name }: { name: string }) {
         {may("aps:DescribeWorkspaceConfiguration") && <Settings />}
         {may("aps:GetWorkspaceLimits") && <LimitsSection />}
       </SimpleGrid>
-      {may("aps:QueryMetrics") && !restrictedActions?.includes("aps:QueryMetrics") && <Forwarding />}
+      {may("aps:QueryMetrics") && !restrictedActions.includes("aps:QueryMetrics") && <Forwarding />}
       {may("aps:DescribeWorkspace") && <Removals />}
       {may("aps:DescribeWorkspace") && <Versions />}
       <div>{deletion}</div>
