@@ -21,7 +21,7 @@ export async function adopt({ authorization, expiresInMs }: NewSession) {
   keepSession({ authorization, expiresAt });
 }
 
-/** Exchanges a key or token for a session. If that is impossible, as without a majority, this tab uses the key or token itself. */
+/** Exchanges a key or token for a session. If that fails, this tab uses the key or token itself. */
 export async function signIn(authorization: string) {
   await send("access/caller", { authorization });
   try {

@@ -35,14 +35,8 @@ export function EditPolicy({ kind, name, ...dialog }: EditProps) {
 /** Creates a policy, or a role with its trust policy. */
 export function CreatePolicy({ kind, example, write }: { kind: Kind; example: string; write: Write<{ name: string; text: string }> }) {
   const resource = { key: `new ${kind}`, read: async () => absent({ name: "", text: example }), print: JSON.stringify };
-  const create: typeof write = async (value, headers, base) => {
-    // Without the condition, the request would replace a policy of this name.
-    if (!headers["If-None-Match"] && (await readDocument(kind, value.name)).exists)
-      throw new Error(`the ${kind} "${value.name}" already exists`);
-    return write(value, headers, base);
-  };
   return (
-    <EditDialog isPrimary label={`Create ${kind}`} title={`Create a ${kind}`} confirm="Create" resource={resource} write={create}>
+    <EditDialog isPrimary label={`Create ${kind}`} title={`Create a ${kind}`} confirm="Create" resource={resource} write={write}>
       {({ value, setValue }) => (
         <>
           <TextInput
