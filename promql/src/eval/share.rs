@@ -231,7 +231,7 @@ fn send_rows(export: usize, budget: &Budget, block: Block, send: Pieces<'_>) -> 
     if block.is_empty() {
         return Ok(());
     }
-    // A node of an earlier release decodes each row to all steps.
+    // The receiver reserves memory for all steps of each row.
     let row_bytes = |i: usize| block.steps() * 8 + block.row(i).histograms.iter().map(|(_, h)| histogram_bytes(h)).sum::<usize>();
     let bytes: usize = (0..block.len()).map(row_bytes).sum();
     if bytes <= 2 * FRAME_BYTES {
