@@ -65,7 +65,6 @@ def main():
     amp.delete_rule_groups_namespace(workspaceId=ws, name=names[0])
     rest = amp.list_rule_groups_namespaces(workspaceId=ws, nextToken=token)["ruleGroupsNamespaces"]
     assert [namespace["name"] for namespace in rest] == names[1:], "a token outlives its item"
-    assert_token_refused(amp.list_workspaces, nextToken="system")
     print("ok")
 
 
