@@ -1,6 +1,10 @@
 //! Splits a stream of bytes into lines, as editors and shells save them.
 
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+/// Drops a leading UTF-8 byte order mark, for parsers that take bytes and deal with invalid ones themselves.
+#[must_use]
+pub fn without_byte_order_mark(text: &[u8]) -> &[u8] {
+    text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
+}
 
 /// Splits a whole document into lines without their line feeds. The last line need not have one.
 pub fn lines_of(mut document: &[u8]) -> impl Iterator<Item = &[u8]> {
@@ -82,6 +86,6 @@ impl LineSplitter {
         self.lines += 1;
         let line = &rest[..length];
         let line = line.strip_suffix(b"\r").unwrap_or(line);
-        Ok(Some((self.lines, line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line))))
+        Ok(Some((self.lines, without_byte_order_mark(line))))
     }
 }

@@ -34,7 +34,7 @@ pub use hide::{PLACEHOLDER, hide};
 pub use node::{Entry, Kind, Node};
 pub use parse::{Dialect, Document, parse};
 pub use scalar::{boolean, whole_number};
-pub use text::decode;
+pub use text::{decode, decode_lossy};
 
 /// Reads the first document of a file in the [`Dialect::Configuration`] into a type.
 ///

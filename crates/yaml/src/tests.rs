@@ -70,6 +70,9 @@ fn byte_order_marks_and_utf_16_are_decoded() {
     }
     assert_eq!(decode(b"a: 1\nb: \xFC").unwrap_err().to_string(), "line 2: the text is not valid UTF-8");
     assert_eq!(decode(b"\xFF\xFEa\0b").unwrap_err().to_string(), "line 1: the text is not valid UTF-16");
+    assert_eq!(decode(b"\xFE\xFF\0\n\xD8\0\0a").unwrap_err().to_string(), "line 2: the text is not valid UTF-16");
+    assert!(matches!(decode("\u{FEFF}\u{FEFF}\u{FFFD}".as_bytes()), Ok(std::borrow::Cow::Borrowed("\u{FEFF}\u{FFFD}"))));
+    assert_eq!(decode_lossy(b"\xEF\xBB\xBFa\xFC"), "a\u{FFFD}");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Turns the bytes of a file into text.
 
 use crate::{Cause, Error};
+use encoding_rs::UTF_8;
 use std::borrow::Cow;
 
 /// Decodes UTF-8, or UTF-16 that starts with a byte order mark, and drops the mark. JSON files are decoded the same way.
@@ -8,24 +9,18 @@ use std::borrow::Cow;
 /// # Errors
 /// The bytes are not valid in their encoding.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Error> {
-    match bytes {
-        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes).map(Cow::Owned),
-        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes).map(Cow::Owned),
-        [0xEF, 0xBB, 0xBF, rest @ ..] | rest => std::str::from_utf8(rest)
-            .map(Cow::Borrowed)
-            .map_err(|error| Cause::Encoding { expected: "UTF-8" }.at(line_after(&rest[..error.valid_up_to()]))),
+    let (text, encoding, is_malformed) = UTF_8.decode(bytes);
+    if is_malformed {
+        let valid = text.split(char::REPLACEMENT_CHARACTER).next().unwrap_or_default();
+        return Err(Cause::Encoding { expected: if encoding == UTF_8 { "UTF-8" } else { "UTF-16" } }.at(line_after(valid.as_bytes())));
     }
+    Ok(text)
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Error> {
-    let invalid = |text: &str| Cause::Encoding { expected: "UTF-16" }.at(line_after(text.as_bytes()));
-    let (pairs, rest) = bytes.as_chunks();
-    let mut text = String::with_capacity(pairs.len());
-    for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
-        let character = character.map_err(|_| invalid(&text))?;
-        text.push(character);
-    }
-    if rest.is_empty() { Ok(text) } else { Err(invalid(&text)) }
+/// Like [`decode`], but replaces invalid bytes with U+FFFD.
+#[must_use]
+pub fn decode_lossy(bytes: &[u8]) -> Cow<'_, str> {
+    UTF_8.decode(bytes).0
 }
 
 /// Rejects the characters that YAML does not allow outside of escape sequences.

@@ -131,7 +131,7 @@ async fn read(node: &ApiHandle, workspace: &WorkspaceRecord, document: &ConfigDo
 
 fn masked(document: &ConfigDocument, bytes: &[u8]) -> String {
     match document {
-        ConfigDocument::Rules(_) => yaml::decode(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into_owned(), Into::into),
+        ConfigDocument::Rules(_) => yaml::decode_lossy(bytes).into_owned(),
         ConfigDocument::IngestRules => format!("{}\n", String::from_utf8_lossy(bytes)),
         ConfigDocument::Alertmanager => definition::redact(bytes),
         ConfigDocument::Forwarding => without_secrets(bytes),

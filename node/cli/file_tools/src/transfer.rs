@@ -33,8 +33,6 @@ use tokio::runtime::Runtime;
 /// Exit code of a run that reached the end but could not transfer everything.
 const EXIT_INCOMPLETE: u8 = 3;
 
-const UNKNOWN_FILE: &str = "unpack it, or name the directory of a block";
-
 /// Why an import or export stopped.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TransferError {
@@ -72,8 +70,8 @@ pub(crate) enum TransferError {
     NoBlocks { path: PathBuf, advice: &'static str },
     #[error("{} and {} both contain blocks, which may belong to different tenants; name the directories to import", first.display(), second.display())]
     SeveralDirectories { first: PathBuf, second: PathBuf },
-    #[error("{}: the file is neither text nor text compressed with gzip; {}", path.display(), mistake.map_or(UNKNOWN_FILE.to_owned(), |m| m.to_string()))]
-    NotText { path: PathBuf, mistake: Option<Mistake> },
+    #[error("{}: the file is neither text nor text compressed with gzip; unpack it, convert it to UTF-8, or name the directory of a block", path.display())]
+    NotText { path: PathBuf },
     #[error("{}: the file is cut off: its gzip stream ends after line {line}", path.display())]
     GzipCut { path: PathBuf, line: u64 },
     #[error("{}: {source}", path.display())]

@@ -280,13 +280,12 @@ pub fn error_text(body: &[u8], secret: Option<&str>) -> String {
         message: Option<String>,
         error: Option<Box<Reply>>,
     }
-    let text = String::from_utf8_lossy(body);
-    let text = text.trim_start_matches('\u{feff}');
-    let reply = quick_xml::de::from_str::<Reply>(text).ok().map(|mut reply| reply.error.take().map_or(reply, |inner| *inner));
+    let text = yaml::decode_lossy(body);
+    let reply = quick_xml::de::from_str::<Reply>(&text).ok().map(|mut reply| reply.error.take().map_or(reply, |inner| *inner));
     let mut text = match reply {
         Some(Reply { code: Some(code), message: Some(message), .. }) => format!("{code}: {message}"),
         Some(Reply { code: Some(code), .. }) => code,
-        _ => text.to_owned(),
+        _ => text.into_owned(),
     };
     if let Some(secret) = secret {
         text = text.replace(secret, "(not shown)");

@@ -106,7 +106,7 @@ fn files_of_other_formats_are_named(tool: &Tool) {
         (b"metric,value,time\nwrong,1,5", &[], "this looks like CSV: convert it"),
         (br#"{"status":"success","data":{"resultType":"matrix","result":[]}}"#, &[], "a response of the query API"),
         (b"{\n  \"metric\": {}\n}\n", &[], "one object on each line"),
-        (b"\x28\xb5\x2f\xfd\x24", &[], "zstd data: unpack it"),
+        (b"\x28\xb5\x2f\xfd\x24\0", &[], "neither text nor text compressed with gzip; unpack it"),
         (b"# TYPE wrong gauge\nwrong 1\n", &[], "a scrape has no timestamps"),
         (text.as_bytes(), &["--format=json-lines"], "OpenMetrics text: check --format"),
         (json.as_bytes(), &["--format=prometheus"], "JSON lines: check --format"),

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
+use exchange::lines::without_byte_order_mark;
 use metric_usage::variables;
 use model::Timestamp;
 use model::time::parse_time;
@@ -103,7 +104,7 @@ pub(super) fn of_log(path: &Path) -> Result<Vec<Query>, TransferError> {
         let mut line = Vec::new();
         let length = input.by_ref().take(TEXT_BYTES_MAX).read_until(b'\n', &mut line).map_err(io_error(path))?;
         let is_last = !line.ends_with(b"\n") && (length as u64) < TEXT_BYTES_MAX;
-        let text = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line).trim_ascii();
+        let text = without_byte_order_mark(&line).trim_ascii();
         match serde_json::from_slice(text).ok().as_ref().and_then(logged_query) {
             Some(query) => {
                 let size = 2 * query.text.len() + size_of::<Query>();

@@ -6,10 +6,10 @@ use std::io::{self, Cursor, Read};
 use std::path::Path;
 use std::rc::Rc;
 
-use exchange::sniff::{Content, sniff};
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 use flate2::read::MultiGzDecoder;
 
-use crate::transfer::{Mistake, TransferError, io_error};
+use crate::transfer::{TransferError, io_error};
 
 pub(super) const PIECE_BYTES: u64 = 256 << 10;
 
@@ -34,15 +34,14 @@ pub(super) fn open(path: &Path) -> Result<Input, TransferError> {
     if head.starts_with(b"\x1f\x8b") {
         (head, input) = peek(Box::new(Gzip { decoder: MultiGzDecoder::new(input), is_cut: Rc::clone(&is_cut) }))?;
     }
-    let unit = match (&head[..], sniff(&head)) {
-        ([0xff, 0xfe, ..] | [1..=0x7f, 0, 1..=0x7f, 0, ..], _) => u16::from_le_bytes,
-        ([0xfe, 0xff, ..] | [0, 1..=0x7f, 0, 1..=0x7f, ..], _) => u16::from_be_bytes,
-        (_, content) if head.contains(&0) || matches!(content, Some(Content::Gzip | Content::Packed(_))) => {
-            return Err(TransferError::NotText { path: path.to_owned(), mistake: content.map(Mistake::Format) });
+    let text: Box<dyn Read> = match Encoding::for_bom(&head) {
+        Some((encoding, _)) if encoding != UTF_8 => {
+            Box::new(Utf16 { input, decoder: encoding.new_decoder_without_bom_handling(), decoded: Cursor::default(), is_at_end: false })
         }
-        _ => return Ok(Input { text: input, is_cut }),
+        _ if head.contains(&0) => return Err(TransferError::NotText { path: path.to_owned() }),
+        _ => input,
     };
-    Ok(Input { text: Box::new(Utf16 { input, unit, decoded: Cursor::default() }), is_cut })
+    Ok(Input { text, is_cut })
 }
 
 /// Decompresses gzip. What precedes a cut is correct, so a cut only ends the stream. Other damage may have garbled any part of it.
@@ -67,28 +66,47 @@ impl Read for Gzip {
     }
 }
 
-/// Converts UTF-16, in which Windows PowerShell saves redirected output, to UTF-8.
+/// Converts UTF-16, in which Windows PowerShell saves redirected output, to UTF-8. It works in pieces, since a file may exceed memory.
 struct Utf16 {
     input: Box<dyn Read>,
-    unit: fn([u8; 2]) -> u16,
+    decoder: Decoder,
     decoded: Cursor<String>,
+    is_at_end: bool,
 }
 
 impl Read for Utf16 {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        if self.decoded.position() == self.decoded.get_ref().len() as u64 {
-            let mut bytes = Vec::new();
-            self.input.by_ref().take(PIECE_BYTES).read_to_end(&mut bytes)?;
-            if bytes.last_chunk().is_some_and(|last| (0xd800..0xdc00).contains(&(self.unit)(*last))) {
-                // The second half of a surrogate pair.
-                self.input.by_ref().take(2).read_to_end(&mut bytes)?;
+        if !self.is_at_end && self.decoded.position() == self.decoded.get_ref().len() as u64 {
+            let (mut bytes, mut text) = (Vec::new(), String::with_capacity(2 * PIECE_BYTES as usize));
+            self.is_at_end = self.input.by_ref().take(PIECE_BYTES).read_to_end(&mut bytes)? < PIECE_BYTES as usize;
+            if self.decoder.decode_to_string_without_replacement(&bytes, &mut text, self.is_at_end).0 != DecoderResult::InputEmpty {
+                return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid or cut UTF-16"));
             }
-            let (pairs, rest) = bytes.as_chunks();
-            let text = char::decode_utf16(pairs.iter().map(|pair| (self.unit)(*pair))).collect::<Result<String, _>>();
-            let text =
-                text.ok().filter(|_| rest.is_empty()).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "invalid or cut UTF-16"))?;
             self.decoded = Cursor::new(text);
         }
         self.decoded.read(out)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn utf_16_is_decoded_across_pieces_and_a_cut_character_is_an_error() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |bytes: &[u8]| {
+            std::fs::write(&file, bytes).unwrap();
+            io::read_to_string(open(file.path()).unwrap().text)
+        };
+        // The mark shifts the surrogate pairs, so that the end of the first piece splits one.
+        let text = format!("\u{feff}{}{}", "😀".repeat(PIECE_BYTES as usize / 4), "€".repeat(PIECE_BYTES as usize - 1));
+        for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+            let bytes: Vec<u8> = text.encode_utf16().flat_map(unit).collect();
+            assert!(read(&bytes).unwrap() == text);
+            for length in [3, 4, PIECE_BYTES as usize] {
+                assert_eq!(read(&bytes[..length]).unwrap_err().kind(), io::ErrorKind::InvalidData);
+            }
+        }
     }
 }

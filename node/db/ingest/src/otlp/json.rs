@@ -9,6 +9,7 @@ mod schema;
 use super::OtlpError;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
+use exchange::lines::without_byte_order_mark;
 use schema::{Field, Kind};
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Unexpected, Visitor};
 use std::fmt;
@@ -28,7 +29,7 @@ const BYTES: u8 = 2;
 /// [`OtlpError::Json`] and [`OtlpError::TooLarge`].
 pub fn to_protobuf(json: &[u8], limit: usize) -> Result<Vec<u8>, OtlpError> {
     let mut out = Output { bytes: Vec::with_capacity(limit.min(json.len() / 2)), limit };
-    let mut parser = serde_json::Deserializer::from_slice(json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json));
+    let mut parser = serde_json::Deserializer::from_slice(without_byte_order_mark(json));
     match parser.deserialize_map(Object { out: &mut out, fields: &schema::REQUEST }).and_then(|()| parser.end()) {
         Ok(()) => Ok(out.bytes),
         Err(_) if out.bytes.len() > limit => Err(OtlpError::TooLarge { limit }),

@@ -35,7 +35,7 @@ pub(super) fn read(path: &Path) -> Result<String, TlsError> {
     }
     let bytes = std::fs::read(path).map_err(failed)?;
     // The comments between the blocks can have any encoding.
-    Ok(yaml::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes)).replace('\u{feff}', ""))
+    Ok(yaml::decode_lossy(&bytes).replace('\u{feff}', ""))
 }
 
 /// Reads all certificates of a file; at least one.
