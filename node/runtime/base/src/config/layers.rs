@@ -140,23 +140,8 @@ fn is_service_link(name: &str) -> bool {
 /// The candidate that differs least from `key`, if it differs in few characters only.
 fn nearest(key: &str, candidates: impl Iterator<Item = String>) -> Option<String> {
     candidates
-        .map(|candidate| (distance(key, &candidate), candidate))
+        .map(|candidate| (strsim::levenshtein(key, &candidate), candidate))
         .min()
         .filter(|(distance, _)| *distance <= 3)
         .map(|(_, candidate)| candidate)
-}
-
-/// Number of bytes to insert, drop or change to make `a` into `b`.
-fn distance(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, to) in b.bytes().enumerate() {
-            let change = diagonal + usize::from(from != to);
-            diagonal = row[j + 1];
-            row[j + 1] = change.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[b.len()]
 }
