@@ -9,6 +9,7 @@ use axum::http::Method;
 use base::client::{ClientError, Credentials, HttpClient, Trust};
 use base::config::{Address, AddressError};
 use percent_encoding::percent_decode_str;
+use url::{Position, Url};
 
 /// Time for one whole answer.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -86,23 +87,19 @@ impl Target {
         Target { address, path: path.to_owned(), secure: None, credentials: Credentials::None }
     }
 
-    /// Parses `http://HOST:PORT/PATH`; without a path it is `/`. For `https` the files of `trust` are read.
+    /// Parses an HTTP or HTTPS URL. For `https` the files of `trust` are read.
     ///
     /// # Errors
-    /// Another scheme, a missing port or a path that would break out of the request line, or a file that cannot be used.
-    pub fn parse(url: &str, trust: &Trust) -> Result<Self, ProbeError> {
-        let not_http = || ProbeError::NotHttp { url: url.to_owned() };
-        let (scheme, rest) = url.split_once("://").filter(|(scheme, _)| ["http", "https"].contains(scheme)).ok_or_else(not_http)?;
-        let split = rest.find('/').unwrap_or(rest.len());
-        let (authority, path) = rest.split_at(split);
-        let (user, authority) = authority.rsplit_once('@').map_or((None, authority), |(user, host)| (Some(user), host));
-        let credentials = user.map_or(Credentials::None, |user| Credentials::Basic(percent_decode_str(user).decode_utf8_lossy().into()));
-        if path.contains(|c: char| c.is_whitespace() || c.is_control()) {
-            return Err(not_http());
-        }
-        let path = if path.is_empty() { "/" } else { path };
-        let target = Target::new(Address::parse_dialable(authority)?, path);
-        let secure = (scheme == "https").then(|| Secure::new(trust)).transpose()?;
+    /// The text is no such URL, or a file cannot be used.
+    pub fn parse(text: &str, trust: &Trust) -> Result<Self, ProbeError> {
+        let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+        let url = url.ok_or_else(|| ProbeError::NotHttp { url: text.to_owned() })?;
+        let address = format!("{}:{}", url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or_default());
+        let target = Target::new(Address::parse_dialable(&address)?, &url[Position::BeforePath..Position::AfterQuery]);
+        let user = format!("{}:{}", url.username(), url.password().unwrap_or_default());
+        let credentials =
+            if user == ":" { Credentials::None } else { Credentials::Basic(percent_decode_str(&user).decode_utf8_lossy().into()) };
+        let secure = (url.scheme() == "https").then(|| Secure::new(trust)).transpose()?;
         Ok(Target { secure, credentials, ..target })
     }
 
@@ -175,7 +172,9 @@ mod tests {
         assert_eq!(target, Target::new(Address::new("localhost", 9480), "/-/ready"));
         assert_eq!(parse("http://[::1]:80").unwrap(), Target::new(Address::new("::1", 80), "/"));
         assert!(parse("https://h:1/").unwrap().secure.is_some());
-        for bad in ["ftp://h:1/", "h:1/", "http://h/", "http://:9480/", "http://h:1/ x", "http://h:1/\r\nEvil: 1"] {
+        assert_eq!(parse("http://h/a b\r\nc?d=1").unwrap(), Target::new(Address::new("h", 80), "/a%20bc?d=1"));
+        assert_eq!(parse("http://ann:a%3Ab@h:1").unwrap().credentials, Credentials::Basic("ann:a:b".to_owned()));
+        for bad in ["ftp://h:1/", "h:1/", "http://:9480/", "http://h:0/"] {
             assert!(parse(bad).is_err(), "{bad}");
         }
     }
