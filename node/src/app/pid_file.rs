@@ -1,6 +1,6 @@
 //! The file that has the process ID of a node.
 
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 
 /// Writes this process's id to `data/pid` by rename, so that a reader finds a whole number or nothing. Makes `data` if it is
@@ -10,10 +10,7 @@ use std::path::Path;
 /// The directory or the file cannot be written.
 pub(super) fn write(data: &Path) -> io::Result<()> {
     std::fs::create_dir_all(data)?;
-    let written = data.join("pid.new");
-    let mut file = std::fs::File::create(&written)?;
-    writeln!(file, "{}", std::process::id())?;
-    std::fs::rename(&written, data.join("pid"))
+    atomic_file::replace_unsynced(&data.join("pid"), format!("{}\n", std::process::id()).as_bytes())
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@
 use crate::error::OpenError;
 use parking_lot::{Condvar, Mutex};
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -48,7 +48,7 @@ pub(super) fn write(directory: &Path, sequence: u64) -> io::Result<()> {
     // A new file costs two syncs, and a discard where the file system trims: the log's own syncs would wait behind them ten times a second.
     match File::options().write(true).open(directory.join(FILE)) {
         Ok(file) if file.metadata()?.len() == LENGTH as u64 => overwrite(&file, sequence),
-        _ => replace_file(directory, FILE, &encode(sequence)),
+        _ => atomic_file::replace(&directory.join(FILE), &encode(sequence)),
     }
 }
 
@@ -63,16 +63,6 @@ fn encode(sequence: u64) -> Vec<u8> {
     bytes.extend_from_slice(&sequence.to_le_bytes());
     bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
     bytes
-}
-
-/// Replaces a file, atomically and durably.
-pub(super) fn replace_file(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let fresh = directory.join(format!("{name}.new"));
-    let mut file = File::create(&fresh)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&fresh, directory.join(name))?;
-    File::open(directory)?.sync_all()
 }
 
 #[derive(Debug, Default)]

@@ -5,7 +5,6 @@
 //!
 //! Form: `magic [8] | latest u64le | ledger u64le | replica u64le… | crc32c u32le`.
 
-use super::ledger::replace_file;
 use crate::error::OpenError;
 use model::ReplicaId;
 use std::collections::BTreeSet;
@@ -49,7 +48,7 @@ fn parse(bytes: &[u8]) -> Option<LogLoss> {
 /// Notes a loss beside those noted before, durably.
 pub(super) fn note(directory: &Path, former: Option<LogLoss>, mut loss: LogLoss) -> io::Result<LogLoss> {
     loss.replicas.extend(former.into_iter().flat_map(|former| former.replicas));
-    replace_file(directory, FILE, &encode(&loss))?;
+    atomic_file::replace(&directory.join(FILE), &encode(&loss))?;
     Ok(loss)
 }
 

@@ -59,8 +59,7 @@ impl DamagedFiles {
         change(&mut files);
         if *files != before {
             let text: String = files.iter().map(|(name, family)| format!("{} {name}\n", family.name())).collect();
-            let fresh = self.note.with_extension("new");
-            if let Err(error) = std::fs::write(&fresh, text).and_then(|()| std::fs::rename(&fresh, &self.note)) {
+            if let Err(error) = atomic_file::replace_unsynced(&self.note, text.as_bytes()) {
                 tracing::warn!(%error, "cannot record damaged files");
             }
         }

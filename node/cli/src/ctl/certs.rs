@@ -8,9 +8,9 @@ use model::clock::SystemClock;
 use model::{Clock, StoreId};
 use serde::Serialize;
 use std::fmt;
-use std::fs::{self, OpenOptions};
+use std::fs::{self, Permissions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -186,19 +186,15 @@ pub(crate) fn ensure(dir: &Path, cluster: &str, days: u32) -> Result<Authority, 
 
 fn put(path: &Path, text: &str, mode: u32, force: bool) -> Result<(), CertsError> {
     let failed = |source: io::Error| CertsError::Io { path: path.to_owned(), source };
-    let written = path.with_extension(format!("{}.new", std::process::id()));
-    let write = || -> io::Result<()> {
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&written)?;
+    let write = || -> io::Result<fs::File> {
+        let mut file = tempfile::Builder::new().permissions(Permissions::from_mode(mode)).tempfile_in(path.with_file_name("."))?;
         file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        // A link is refused where something is; a rename replaces it.
-        if force { fs::rename(&written, path) } else { fs::hard_link(&written, path) }
+        file.as_file().sync_all()?;
+        Ok(if force { file.persist(path) } else { file.persist_noclobber(path) }?)
     };
-    let outcome = write();
-    let _ = fs::remove_file(&written);
-    match outcome {
+    match write() {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && !force => Err(CertsError::Exists { path: path.to_owned() }),
-        outcome => outcome.map_err(failed),
+        outcome => outcome.map(drop).map_err(failed),
     }
 }
 

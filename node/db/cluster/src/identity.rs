@@ -4,7 +4,7 @@ use rand::RngExt;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 
 const FILE: &str = "identity.json";
@@ -110,13 +110,7 @@ impl Identity {
 /// # Errors
 /// The file cannot be written or synced.
 pub fn replace_json(dir: &Path, name: &str, value: &impl Serialize) -> io::Result<()> {
-    let temporary = dir.join(format!("{name}.new"));
-    let mut file = File::create(&temporary)?;
-    serde_json::to_writer_pretty(&mut file, value)?;
-    file.write_all(b"\n")?;
-    file.sync_all()?;
-    fs::rename(&temporary, dir.join(name))?;
-    File::open(dir)?.sync_all()
+    atomic_file::replace(&dir.join(name), (serde_json::to_string_pretty(value)? + "\n").as_bytes())
 }
 
 /// Reads the file `name` of `dir`, if it exists.

@@ -119,9 +119,8 @@ impl Imported {
         self.lines.remove(part.loss_line());
         self.lines.extend((outcome == ImportOutcome::Incomplete).then(|| part.loss_line().to_owned()));
         let lines = Vec::from_iter(self.lines.iter().map(String::as_str));
-        let temporary = self.path.with_extension("tmp");
-        fs::write(&temporary, format!("{}\n{}", self.retention_ms.unwrap_or_default(), lines.join("\n")))?;
-        fs::rename(&temporary, &self.path)
+        let text = format!("{}\n{}", self.retention_ms.unwrap_or_default(), lines.join("\n"));
+        atomic_file::replace_unsynced(&self.path, text.as_bytes())
     }
 
     /// Whether the import of a part that is still there was incomplete.

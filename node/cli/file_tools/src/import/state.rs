@@ -58,9 +58,7 @@ impl StateFile {
         let Position { source, day, after } = position;
         let saved = Saved { source, day, after: after.map(|key| key.map(pairs)), summary: summary.clone() };
         self.path.parent().map_or(Ok(()), fs::create_dir_all)?;
-        let temporary = self.path.with_extension("tmp");
-        fs::write(&temporary, serde_json::to_vec(&saved)?)?;
-        fs::rename(&temporary, &self.path)
+        atomic_file::replace_unsynced(&self.path, &serde_json::to_vec(&saved)?)
     }
 
     pub(super) fn remove(&self) -> io::Result<()> {

@@ -2,12 +2,12 @@
 
 use super::KeysError;
 use super::key_file::KeyFile;
+use cluster::identity::replace_json;
 use model::StoreId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::{self, Write};
 use std::path::Path;
+use std::{fs, io};
 
 pub(super) const FILE: &str = "keys.json";
 const VERSION: u32 = 1;
@@ -86,15 +86,5 @@ pub(super) fn read(data: &Path) -> Result<Option<Stored>, KeysError> {
 
 /// Replaces the file; durable when this returns.
 pub(super) fn write(data: &Path, stored: &Stored) -> Result<(), KeysError> {
-    let path = data.join(FILE);
-    let replace = || -> io::Result<()> {
-        let temporary = data.join(format!("{FILE}.new"));
-        let mut file = File::create(&temporary)?;
-        serde_json::to_writer_pretty(&mut file, stored)?;
-        file.write_all(b"\n")?;
-        file.sync_all()?;
-        fs::rename(&temporary, &path)?;
-        File::open(data)?.sync_all()
-    };
-    replace().map_err(|source| KeysError::Io { path: path.clone(), source })
+    replace_json(data, FILE, stored).map_err(|source| KeysError::Io { path: data.join(FILE), source })
 }
