@@ -2,7 +2,7 @@
 
 use super::{RejectedCause, UnavailableCause, WriteError};
 use crate::metrics;
-use crate::route::{PartOutcome, RouteError};
+use crate::route::PartOutcome;
 use crate::split::{Contents, Findings};
 use crate::verdict::Rejections;
 use tsdb::verdict::PartVerdict;
