@@ -4,8 +4,9 @@ mod service;
 
 pub use service::ServiceRoute;
 
+use crate::causes::{error_chain, with_causes};
 use crate::tls::TlsError;
-use crate::tls::explain::{self, error_chain};
+use crate::tls::explain;
 use crate::tls::pem::{certificates, certified_key};
 use crate::tls::{client_key, provider, trust};
 use axum::http::{HeaderValue, Method, Request, Response, header};
@@ -165,7 +166,7 @@ impl HttpClient {
     }
 
     fn build(builder: reqwest::ClientBuilder, timeout: Duration, answer_bytes_max: usize) -> Result<Self, ClientError> {
-        Ok(Self { inner: builder.build().map_err(|e| ClientError::Certificates(causes(&e)))?, timeout, answer_bytes_max, proxy: None })
+        Ok(Self { inner: builder.build().map_err(|e| ClientError::Certificates(with_causes(&e)))?, timeout, answer_bytes_max, proxy: None })
     }
 
     /// Sends a request and reads the whole answer, whatever its status.
@@ -220,7 +221,7 @@ impl HttpClient {
                     if e.is::<LengthLimitError>() {
                         ClientError::TooLong(self.answer_bytes_max)
                     } else {
-                        ClientError::NoAnswer(format!("the response with status {} breaks off: {}", head.status, causes(&*e)))
+                        ClientError::NoAnswer(format!("the response with status {} breaks off: {}", head.status, with_causes(&*e)))
                     }
                 })?;
                 bytes.extend_from_slice(frame.data_ref().map_or(&[], |data| &data[..]));
@@ -269,22 +270,10 @@ fn failed(error: reqwest::Error) -> ClientError {
     if let Some(tls) = error_chain(&error).find_map(|cause| cause.downcast_ref::<rustls::Error>()) {
         return ClientError::NoAnswer(format!("TLS handshake failed: {}", explain::for_client(tls, "the CA file, such as that of --ca")));
     }
-    let mut sources = std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
-    let is_refused = sources.any(|source| source.downcast_ref::<io::Error>().is_some_and(|e| e.kind() == io::ErrorKind::ConnectionRefused));
-    if is_refused { ClientError::ConnectionRefused(causes(&error)) } else { ClientError::NoAnswer(causes(&error)) }
-}
-
-fn causes(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut next = error.source();
-    while let Some(cause) = next {
-        let cause_text = cause.to_string();
-        if !text.contains(&cause_text) {
-            text = format!("{text}: {cause_text}");
-        }
-        next = cause.source();
-    }
-    text
+    let is_refused = error_chain(&error)
+        .filter_map(|cause| cause.downcast_ref::<io::Error>())
+        .any(|cause| cause.kind() == io::ErrorKind::ConnectionRefused);
+    if is_refused { ClientError::ConnectionRefused(with_causes(&error)) } else { ClientError::NoAnswer(with_causes(&error)) }
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! What every layer of a node needs: configuration, tasks and worker pools, memory budgets, logs, spans, sockets, TLS and AWS credentials.
 
 pub mod aws;
+pub mod causes;
 pub mod client;
 pub mod compute;
 pub mod config;

@@ -1,7 +1,8 @@
 //! Why a connection failed.
 
 use crate::policy::Denial;
-use base::tls::explain::{self, UNNAMED_CAUSES, error_chain};
+use base::causes::error_chain;
+use base::tls::explain::{self, UNNAMED_CAUSES};
 use std::io;
 
 /// The failure of a connection. Workspaces read these messages, so none contains a URL, a credential or a part of a response.

@@ -1,11 +1,11 @@
 //! Requests to a Prometheus-compatible API, with retries.
 
 use model::backoff::Backoff;
-use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use base::causes::with_causes;
 use base::client::{Credentials, Trust};
 use bytes::Bytes;
 use exchange::frame::{self, FrameReader};
@@ -37,9 +37,9 @@ const MESSAGE_CHARS_MAX: usize = 500;
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RequestError {
-    #[error("{}", causes(.0))]
+    #[error("{}", with_causes(.0))]
     Connection(reqwest::Error),
-    #[error("the response broke off: {}", causes(.0))]
+    #[error("the response broke off: {}", with_causes(.0))]
     Broken(reqwest::Error),
     #[error("{status}: {message}")]
     Status { status: StatusCode, message: String, retry_after: Option<Duration> },
@@ -51,11 +51,6 @@ pub(crate) enum RequestError {
     NotStreamed { content_type: String },
     #[error("the selector is too long: {0}")]
     Compression(#[from] snap::Error),
-}
-
-fn causes(error: &reqwest::Error) -> String {
-    let chain = std::iter::successors(Some(error as &dyn Error), |error| (*error).source());
-    chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
 /// The API of one server. Cheap to clone.

@@ -2,20 +2,10 @@
 
 use super::trust::RestrictedCertificate;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
-use std::io;
 
 /// The likely causes if a server ends a handshake without naming one.
 pub const UNNAMED_CAUSES: &str = "the server may require a client certificate, or offer no supported version and cipher suite: TLS 1.2 or \
                                   1.3 with ECDHE and AES-GCM or ChaCha20-Poly1305";
-
-/// Returns `error` and its causes.
-pub fn error_chain<'a>(error: &'a (dyn std::error::Error + 'static)) -> impl Iterator<Item = &'a (dyn std::error::Error + 'static)> {
-    // `io::Error::source` skips the error that it wraps.
-    std::iter::successors(Some(error), |error| match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
-        Some(wrapped) => Some(wrapped),
-        None => error.source(),
-    })
-}
 
 /// Returns the library's message, except where that is the debug output of one of our errors.
 pub(super) fn describe(error: &Error) -> String {
