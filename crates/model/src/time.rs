@@ -2,6 +2,7 @@
 
 use crate::labels::quote;
 use std::fmt;
+use std::time::Duration;
 
 /// Milliseconds since the Unix epoch.
 pub type Timestamp = i64;
@@ -99,6 +100,35 @@ pub fn parse_duration(text: &str) -> Result<i64, TimeError> {
         }
     }
     Ok(total_ms as i64)
+}
+
+/// Reads a duration in Go's syntax, which has fractions and units below a millisecond, but no days.
+///
+/// A plain number is in nanoseconds. A negative duration counts as zero.
+#[must_use]
+pub fn parse_go_duration(text: &str) -> Option<Duration> {
+    if let Ok(nanoseconds) = text.parse() {
+        return Some(Duration::from_nanos(nanoseconds));
+    }
+    let is_digit = |c: char| c.is_ascii_digit() || c == '.';
+    let mut rest = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let mut seconds = 0.0;
+    while !rest.is_empty() {
+        let (number, tail) = rest.split_at(rest.find(|c| !is_digit(c))?);
+        let (unit, tail) = tail.split_at(tail.find(is_digit).unwrap_or(tail.len()));
+        let unit_seconds = match unit {
+            "ns" => 1e-9,
+            "us" | "µs" | "μs" => 1e-6,
+            "ms" => 1e-3,
+            "s" => 1.0,
+            "m" => 60.0,
+            "h" => 3600.0,
+            _ => return None,
+        };
+        seconds += number.parse::<f64>().ok()? * unit_seconds;
+        rest = tail;
+    }
+    (seconds < 9.2e9).then(|| Duration::from_secs_f64(if text.starts_with('-') { 0.0 } else { seconds }))
 }
 
 /// Writes milliseconds as Prometheus writes a duration: `1h30m`, `0s`, years and weeks only if they are exact.
@@ -253,20 +283,27 @@ fn days_from_epoch(year: i64, month: i64, day: i64) -> i64 {
 
 /// Returns the whole milliseconds of a duration, at most `i64::MAX`.
 #[must_use]
-pub fn millis(duration: std::time::Duration) -> i64 {
+pub fn millis(duration: Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }
 
 /// Returns the duration of `ms` milliseconds, or zero if that is negative.
 #[must_use]
-pub fn duration(ms: i64) -> std::time::Duration {
-    std::time::Duration::from_millis(ms.max(0).unsigned_abs())
+pub fn duration(ms: i64) -> Duration {
+    Duration::from_millis(ms.max(0).unsigned_abs())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    #[test]
+    fn durations_are_read_as_by_go() {
+        let texts = ["0", "250", "1.5s", "1m30s", "500us", "-1s", "1m30", "s", "1d"];
+        let read = texts.map(|text| parse_go_duration(text).map(|duration| duration.as_nanos()));
+        assert_eq!(read, [Some(0), Some(250), Some(1_500_000_000), Some(90_000_000_000), Some(500_000), Some(0), None, None, None]);
+    }
 
     #[test]
     fn durations_are_read_as_prometheus_reads_them() {

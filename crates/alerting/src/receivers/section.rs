@@ -3,6 +3,7 @@
 use super::error::{ConfigError, Findings, Refused};
 use super::render::choice;
 use http_config::{Secret, is_http_url};
+use model::time::parse_go_duration;
 use std::ops::Deref;
 use std::time::Duration;
 use yaml::{Node, PLACEHOLDER, section};
@@ -99,14 +100,14 @@ impl<'a> Section<'a> {
 
     /// Reads `timeout`, a duration in Go's syntax. Zero means none.
     pub(super) fn timeout(&self) -> Result<Option<Duration>, ConfigError> {
-        let duration = go_duration(&self.text("timeout")?).ok_or_else(|| self.mismatch("timeout", DURATION))?;
+        let duration = parse_go_duration(&self.text("timeout")?).ok_or_else(|| self.mismatch("timeout", DURATION))?;
         Ok(Some(duration).filter(|duration| !duration.is_zero()))
     }
 
     /// Reads a duration in Go's syntax as whole seconds. Unless it is zero, it needs a unit.
     pub(super) fn seconds(&self, key: &str, default: &str) -> Result<u64, ConfigError> {
         let text = self.text_or(key, default)?;
-        let duration = go_duration(&text).filter(|duration| duration.is_zero() || text.ends_with(char::is_alphabetic));
+        let duration = parse_go_duration(&text).filter(|duration| duration.is_zero() || text.ends_with(char::is_alphabetic));
         Ok(duration.ok_or_else(|| self.mismatch(key, DURATION))?.as_secs())
     }
 
@@ -123,30 +124,4 @@ impl<'a> Section<'a> {
 
 pub(super) fn template_call(name: &str) -> String {
     format!("{{{{ template \"{name}\" . }}}}")
-}
-
-/// A plain number is in nanoseconds. A negative duration counts as zero.
-fn go_duration(text: &str) -> Option<Duration> {
-    if let Ok(nanoseconds) = text.parse() {
-        return Some(Duration::from_nanos(nanoseconds));
-    }
-    let is_digit = |c: char| c.is_ascii_digit() || c == '.';
-    let mut rest = text.strip_prefix(['+', '-']).unwrap_or(text);
-    let mut seconds = 0.0;
-    while !rest.is_empty() {
-        let (number, tail) = rest.split_at(rest.find(|c| !is_digit(c))?);
-        let (unit, tail) = tail.split_at(tail.find(is_digit).unwrap_or(tail.len()));
-        let unit_seconds = match unit {
-            "ns" => 1e-9,
-            "us" | "µs" | "μs" => 1e-6,
-            "ms" => 1e-3,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3600.0,
-            _ => return None,
-        };
-        seconds += number.parse::<f64>().ok()? * unit_seconds;
-        rest = tail;
-    }
-    (seconds < 9.2e9).then(|| Duration::from_secs_f64(if text.starts_with('-') { 0.0 } else { seconds }))
 }

@@ -1,5 +1,6 @@
 //! The file of Prometheus's `--web.config.file`.
 
+use model::time::parse_go_duration;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -211,33 +212,10 @@ fn read_headers(http: Section<'_>) -> Result<BTreeMap<String, String>, section::
 }
 
 fn read_rate_limit(limit: Section<'_>) -> Result<Option<RateLimit>, section::Error> {
-    let interval = go_duration(&limit.text_or("interval", "0")?).ok_or_else(|| limit.mismatch("interval", "a duration, such as 100ms"))?;
+    let interval =
+        parse_go_duration(&limit.text_or("interval", "0")?).ok_or_else(|| limit.mismatch("interval", "a duration, such as 100ms"))?;
     let burst = limit.integer("burst", "a whole number")?;
     Ok((!interval.is_zero()).then_some(RateLimit { interval, burst }))
-}
-
-/// Unlike a duration of PromQL, one of Go has fractions and units below a millisecond. A bare number is in nanoseconds.
-fn go_duration(text: &str) -> Option<Duration> {
-    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
-    let mut seconds = 0.0;
-    let mut rest = text;
-    while !rest.is_empty() {
-        let (number, after) = rest.split_at(rest.find(|c| !is_numeric(c)).unwrap_or(rest.len()));
-        let (unit, after) = after.split_at(after.find(is_numeric).unwrap_or(after.len()));
-        let scale = match unit {
-            "" if number == text => 1e-9,
-            "ns" => 1e-9,
-            "us" | "µs" => 1e-6,
-            "ms" => 1e-3,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3600.0,
-            _ => return None,
-        };
-        seconds += number.parse::<f64>().ok()? * scale;
-        rest = after;
-    }
-    Duration::try_from_secs_f64(seconds).ok()
 }
 
 #[cfg(test)]
@@ -270,11 +248,5 @@ mod tests {
         ] {
             assert!(parse(text).unwrap_err().contains(named), "{text}");
         }
-    }
-
-    #[test]
-    fn durations_are_read_as_by_go() {
-        let read = ["0", "250", "1.5s", "1m30s", "500us", "1m30", "s"].map(|text| go_duration(text).map(|duration| duration.as_nanos()));
-        assert_eq!(read, [Some(0), Some(250), Some(1_500_000_000), Some(90_000_000_000), Some(500_000), None, None]);
     }
 }
