@@ -68,13 +68,19 @@ pub fn text(text: &str) -> String {
     if text.chars().all(is_printable) {
         return format!("'{}'", text.replace('\'', "''"));
     }
+    quoted(text)
+}
+
+/// Writes a string in double quotes, on one line.
+#[must_use]
+pub fn quoted(text: &str) -> String {
     let mut out = String::from('"');
     for c in text.chars() {
         let _ = match c {
             '"' | '\\' => write!(out, "\\{c}"),
             '\n' => write!(out, "\\n"),
             c if is_printable(c) => write!(out, "{c}"),
-            c => write!(out, "\\u{:04x}", u32::from(c)),
+            c => write!(out, "\\u{:04X}", u32::from(c)),
         };
     }
     out + "\""
@@ -93,6 +99,8 @@ pub fn literal(content: &str, indent: usize) -> String {
     out
 }
 
-fn is_printable(c: char) -> bool {
+/// Whether a character needs no escape within a line.
+#[must_use]
+pub fn is_printable(c: char) -> bool {
     !c.is_control() && !matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
 }

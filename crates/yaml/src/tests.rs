@@ -76,6 +76,13 @@ fn byte_order_marks_and_utf_16_are_decoded() {
 }
 
 #[test]
+fn quoted_text_reads_back() {
+    let text = "a\"\\\n\t\u{85}\u{FEFF}ü #: ";
+    assert_eq!(print::quoted(text), r#""a\"\\\n\u0009\u0085\uFEFFü #: ""#);
+    assert_eq!(fields(&format!("text: {}", print::quoted(text))).text.as_deref(), Some(text));
+}
+
+#[test]
 fn escaped_apostrophes_and_comments_without_a_space_are_accepted() {
     let read = fields("# ü\ntext: \"can\\'t \\\\' \\\"\\'\"#note\nlist: ['a\\', \"\\'\"]#note\n");
     assert_eq!((read.text.as_deref(), read.list), (Some("can't \\' \"'"), Some(vec!["a\\".to_owned(), "'".to_owned()])));

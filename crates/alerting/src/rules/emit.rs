@@ -4,6 +4,7 @@ use super::expand::Templates;
 use super::file::ALIGN_FIELD;
 use super::{Rule, RuleGroup, RuleKind};
 use model::time::format_duration;
+use yaml::print::{is_printable, quoted};
 
 /// YAML allows a key without `?` up to 1,024 characters.
 const SIMPLE_KEY_BYTES_MAX: usize = 1000;
@@ -90,14 +91,10 @@ fn write_entry(out: &mut String, indent: usize, key: &str, value: &str) {
     out.extend([margin.as_str(), &key, if value.is_empty() { ":" } else { ": " }, value, "\n"]);
 }
 
-fn needs_escape(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
-}
-
 /// Returns text of several lines as a literal block where that is unambiguous, and other text as [`scalar`] does.
 fn text(text: &str, indent: usize) -> String {
     let body = text.strip_suffix('\n').unwrap_or(text);
-    let is_block = text.contains('\n') && !body.is_empty() && body.trim() == body && !body.contains(|c| c != '\n' && needs_escape(c));
+    let is_block = text.contains('\n') && !body.is_empty() && body.trim() == body && body.chars().all(|c| c == '\n' || is_printable(c));
     if !is_block {
         return scalar(text);
     }
@@ -114,14 +111,5 @@ fn scalar(text: &str) -> String {
     if is_word && yaml::boolean(text).is_none() && !text.eq_ignore_ascii_case("null") {
         return text.to_owned();
     }
-    let mut out = String::from('"');
-    for c in text.chars() {
-        match c {
-            '"' | '\\' => out.extend(['\\', c]),
-            '\n' => out.push_str("\\n"),
-            c if needs_escape(c) => out.push_str(&format!("\\u{:04X}", u32::from(c))),
-            c => out.push(c),
-        }
-    }
-    out + "\""
+    quoted(text)
 }

@@ -1,7 +1,7 @@
 //! Decides from a fresh report whether a plan is still safe, and which rules follow from it.
 
 use super::CostError;
-use super::plan::{Plan, RecordEntry, quoted};
+use super::plan::{Plan, RecordEntry};
 use super::report::{by_name, describe, unverified_readers};
 use super::stored::{Generated, NAMESPACE, Stored};
 use crate::ctl::alerts::show::escaped;
@@ -9,6 +9,7 @@ use cost::usage::Usage;
 use cost::{MetricCost, MetricState, Remedy, Report};
 use meta::cost_plan::PlannedMetric;
 use std::collections::BTreeMap;
+use yaml::print::quoted;
 
 /// The readers that the refusal of one entry names.
 const READERS_MAX: usize = 3;

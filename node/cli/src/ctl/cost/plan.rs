@@ -5,11 +5,11 @@ use super::{Output, Workspace, report, size};
 use crate::ctl::CtlError;
 use cost::{Recommendation, Remedy, Report, Savings};
 use meta::cost_plan::names_of;
-use model::labels::quote;
 use relabel::RelabelRule;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::json;
 use std::collections::BTreeSet;
+use yaml::print::quoted;
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -203,12 +203,6 @@ pub(super) fn sender_section(rules: &[RelabelRule]) -> String {
 fn section(key: &str, items: impl Iterator<Item = String>) -> String {
     let items: Vec<String> = items.collect();
     if items.is_empty() { format!("{key}: []") } else { format!("{key}:\n  - {}", items.join("\n  - ")) }
-}
-
-/// Quotes text for YAML. Go's escapes are valid there, but some characters that Go prints are line breaks or forbidden.
-pub(super) fn quoted(text: &str) -> String {
-    let escape = |text: String, c: char| text.replace(c, &format!("\\u{:04x}", u32::from(c)));
-    ['\u{2028}', '\u{2029}', '\u{fffe}', '\u{ffff}'].into_iter().fold(quote(text), escape)
 }
 
 #[cfg(test)]

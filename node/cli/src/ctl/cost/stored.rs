@@ -1,6 +1,5 @@
 //! The generated rules of a workspace: reads them from its three kinds of rules, and writes them back beside the user's own.
 
-use super::plan::quoted;
 use super::{CostError, Workspace, decode};
 use crate::ctl::answer::field;
 use crate::ctl::rules::namespace_path;
@@ -18,6 +17,7 @@ use relabel::RelabelRule;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+use yaml::print::quoted;
 
 /// The namespace of generated recording rules. Each is alone in a group with its name.
 pub(super) const NAMESPACE: &str = "cost-plan";
