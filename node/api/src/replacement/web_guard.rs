@@ -12,11 +12,13 @@ use axum::response::{IntoResponse, Response};
 use base::config::{RateLimit, WebFile, WebFileError};
 use base::task::blocking;
 use base64::prelude::{BASE64_STANDARD, Engine};
+use model::bucket::{Bucket, Rate};
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// The number of correct passwords that need no further bcrypt.
@@ -79,18 +81,20 @@ struct LastRead {
 
 #[derive(Debug)]
 struct RequestBucket {
-    limit: RateLimit,
-    tokens: f64,
-    filled_at: Instant,
+    rate: Rate,
+    bucket: Bucket,
+    start: Instant,
 }
 
 impl RequestBucket {
+    fn new(limit: RateLimit, start: Instant) -> Self {
+        let rate = Rate { per_second: limit.interval.as_secs_f64().recip(), burst: limit.burst.into() };
+        Self { rate, bucket: Bucket::new(rate.burst, Duration::ZERO), start }
+    }
+
     fn take(&mut self, now: Instant) -> bool {
-        self.tokens = (self.tokens + (now - self.filled_at).div_duration_f64(self.limit.interval)).min(self.limit.burst.into());
-        self.filled_at = now;
-        let has_token = self.tokens >= 1.0;
-        self.tokens -= f64::from(u8::from(has_token));
-        has_token
+        // As in Prometheus, a burst of 0 admits nothing.
+        self.rate.burst > 0.0 && self.bucket.take(self.rate, 1.0, now - self.start).is_ok()
     }
 }
 
@@ -114,7 +118,7 @@ struct WebGuard {
 pub fn guard(router: Router, path: &Path, has_access_control: bool) -> Result<Router, WebGuardError> {
     let text = std::fs::read(path).map_err(WebFileError::from)?;
     let rules = WebRules::parse(&text, path, has_access_control)?;
-    let bucket = rules.rate_limit.map(|limit| RequestBucket { limit, tokens: limit.burst.into(), filled_at: Instant::now() });
+    let bucket = rules.rate_limit.map(|limit| RequestBucket::new(limit, Instant::now()));
     let guard = Arc::new(WebGuard {
         path: path.to_owned(),
         has_access_control,
@@ -196,13 +200,13 @@ fn decode(header: &HeaderValue) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
 
     #[test]
     fn the_rate_limit_admits_a_burst_and_then_one_request_for_each_interval() {
         let start = Instant::now();
-        let mut bucket = RequestBucket { limit: RateLimit { interval: Duration::from_secs(2), burst: 2 }, tokens: 2.0, filled_at: start };
+        let mut bucket = RequestBucket::new(RateLimit { interval: Duration::from_secs(2), burst: 2 }, start);
         let admitted = [0, 0, 0, 1, 2, 3, 60, 60, 60].map(|second| u8::from(bucket.take(start + Duration::from_secs(second))));
         assert_eq!(admitted, [1, 1, 0, 0, 1, 0, 1, 1, 0]);
+        assert!(!RequestBucket::new(RateLimit { interval: Duration::from_secs(2), burst: 0 }, start).take(start));
     }
 }
