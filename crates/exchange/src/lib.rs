@@ -7,7 +7,7 @@
 //! | [`frame`] | the frames of streamed remote read |
 //! | [`lines`] | splitting a stream of bytes into lines |
 //! | [`json_lines`] | the import and export format of VictoriaMetrics |
-//! | [`sniff`] | recognizing input that has reached the reader of another format |
+//! | [`sniff`] | recognizing a request that has reached the route of another protocol |
 //! | [`text`] | the Prometheus text format and OpenMetrics |
 //!
 //! All input is untrusted: every parser bounds its memory and reports the position of an error.

@@ -1,8 +1,7 @@
-//! Adds the likely mistake to the error of a write or import whose body has the format of another route.
+//! Names the right route in the error of a write or import whose body belongs to another protocol.
 
 use axum::body::{Body, to_bytes};
-use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
 use exchange::sniff::{Content, HEAD_BYTES, sniff};
@@ -54,43 +53,37 @@ pub(crate) async fn peek(body: Body) -> Bytes {
     tokio::time::timeout(PEEK_TIMEOUT, frames.next()).await.ok().flatten().and_then(Result::ok).unwrap_or_default()
 }
 
-/// Returns the likely mistake, unless `head` is unknown or is what `reader` takes with these headers.
-pub(crate) fn hint(reader: Reader, headers: &HeaderMap, head: &[u8]) -> Option<String> {
-    let header = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_ascii_lowercase();
-    let (content, media_type, encoding) = (sniff(head)?, header(CONTENT_TYPE), header(CONTENT_ENCODING));
-    let advice = match (reader, content) {
-        (Reader::RemoteWrite(Some(Version::V1)), Content::RemoteWrite1)
-        | (Reader::RemoteWrite(Some(Version::V2)), Content::RemoteWrite2)
-        | (Reader::Frames, Content::Frames) => return None,
-        (Reader::RemoteWrite(None), Content::RemoteWrite1 | Content::RemoteWrite2) if !matches!(&*encoding, "" | "snappy") => {
-            "send it with Content-Encoding: snappy"
+/// Names the right route, unless `head` is unknown or belongs to `reader`.
+pub(crate) fn hint(reader: Reader, head: &[u8]) -> Option<String> {
+    let advice = match (sniff(head)?, reader) {
+        // The OpenTelemetry Collector compresses with gzip by default.
+        (Content::Gzip, Reader::RemoteWrite(_)) => {
+            "gzip data: remote write takes only snappy; OTLP belongs at api/v1/otlp/v1/metrics, and JSON lines at api/v1/import"
         }
-        (Reader::RemoteWrite(_), Content::Gzip) => {
-            "remote write takes only snappy; OTLP belongs at api/v1/otlp/v1/metrics, and JSON lines at api/v1/import"
+        (Content::Gzip, _)
+        | (Content::RemoteWrite1, Reader::RemoteWrite(None | Some(Version::V1)))
+        | (Content::RemoteWrite2, Reader::RemoteWrite(None | Some(Version::V2)))
+        | (Content::OtlpProtobuf | Content::OtlpJson, Reader::Otlp)
+        | (Content::JsonLines, Reader::Lines)
+        | (Content::Frames, Reader::Frames) => return None,
+        (Content::Text, _) => "Prometheus or OpenMetrics text: import it with `flotilla tool import`, or let an agent scrape it",
+        (Content::JsonLines, _) => "VictoriaMetrics JSON lines: post it to api/v1/import, or import it with `flotilla tool import`",
+        (Content::QueryResponse, _) => "a response of the query API: import the server's blocks or its URL with `flotilla tool import`",
+        (Content::OtlpProtobuf, _) => "OTLP in protobuf: post it to api/v1/otlp/v1/metrics with Content-Type: application/x-protobuf",
+        (Content::OtlpJson, _) => "OTLP in JSON: post it to api/v1/otlp/v1/metrics with Content-Type: application/json",
+        (Content::RemoteWrite1, _) => "a remote write 1.0 request: post it to api/v1/write with Content-Type: application/x-protobuf",
+        (Content::RemoteWrite2, _) => {
+            "a remote write 2.0 request: post it to api/v1/write with Content-Type: application/x-protobuf;proto=io.prometheus.write.v2.Request"
         }
-        (Reader::RemoteWrite(_), Content::Packed(_)) => "remote write takes only snappy's block format",
-        (Reader::Otlp | Reader::Lines, Content::Gzip) if encoding == "gzip" => return None,
-        (Reader::Otlp | Reader::Lines, Content::Gzip) => "send it with Content-Encoding: gzip",
-        (Reader::Otlp, Content::Packed(name)) if !encoding.is_empty() && name.contains(&encoding) => return None,
-        (Reader::Otlp, Content::Packed("zstd")) => "send it with Content-Encoding: zstd",
-        (Reader::Otlp, Content::Packed("lz4")) => "send it with Content-Encoding: lz4",
-        (Reader::Otlp, Content::Packed("framed snappy")) if encoding == "x-snappy-framed" => return None,
-        (Reader::Otlp, Content::Packed("framed snappy")) => "send it with Content-Encoding: x-snappy-framed",
-        (Reader::Lines, Content::JsonLines) | (Reader::Otlp, Content::OtlpJson) if encoding == "gzip" => {
-            "it is not compressed, so send it without Content-Encoding"
-        }
-        (Reader::Lines, Content::JsonLines) => return None,
-        (Reader::Otlp, Content::OtlpJson | Content::Json) if media_type.contains("json") => return None,
-        (Reader::Otlp, Content::OtlpProtobuf) if media_type.contains("protobuf") => return None,
-        _ => content.advice(),
+        (Content::Frames, _) => "frames of streamed remote read: post it to api/v1/import/chunks",
     };
-    Some(format!("the body looks like {content}: {advice}"))
+    Some(format!("the body looks like {advice}"))
 }
 
-/// Appends the likely mistake, as a line of its own, to a 400 or 415 in plain text.
-pub(crate) async fn explained(response: Response, reader: Reader, headers: &HeaderMap, head: &[u8]) -> Response {
+/// Appends the [`hint`], as a line of its own, to a 400 or 415 in plain text.
+pub(crate) async fn explained(response: Response, reader: Reader, head: &[u8]) -> Response {
     let is_refusal = matches!(response.status(), StatusCode::BAD_REQUEST | StatusCode::UNSUPPORTED_MEDIA_TYPE);
-    let Some(hint) = is_refusal.then(|| hint(reader, headers, head)).flatten() else { return response };
+    let Some(hint) = is_refusal.then(|| hint(reader, head)).flatten() else { return response };
     let (parts, body) = response.into_parts();
     let text = to_bytes(body, usize::MAX).await.unwrap_or_default();
     Response::from_parts(parts, Body::from([&text[..], hint.as_bytes(), b"\n"].concat()))

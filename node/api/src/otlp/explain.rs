@@ -24,10 +24,9 @@ pub async fn export(
     if transport == Transport::Grpc {
         return super::export::export(node, transport, workspace, writes, request).await;
     }
-    let headers = request.headers().clone();
     let (parts, body) = request.into_parts();
     let (head, mut body) = Head::watch(body);
-    if Format::of(transport, &headers).is_none() {
+    if Format::of(transport, &parts.headers).is_none() {
         // The request is refused without being read.
         peek(std::mem::take(&mut body)).await;
     }
@@ -37,5 +36,5 @@ pub async fn export(
         metrics::count_refused_write("malformed");
         response = plain(StatusCode::BAD_REQUEST, "the request has no resourceMetrics");
     }
-    explained(response, Reader::Otlp, &headers, head.bytes()).await
+    explained(response, Reader::Otlp, head.bytes()).await
 }

@@ -83,7 +83,7 @@ pub async fn handle(node: &ApiHandle, endpoint: ImportEndpoint, workspace: &Work
             node.ingest().memory_refusals().note(&workspace.record.id);
         }
         let reader = if endpoint == ImportEndpoint::Chunks { Reader::Frames } else { Reader::Lines };
-        match (hint(reader, &head.headers, start.bytes()), failure) {
+        match (hint(reader, start.bytes()), failure) {
             (Some(hint), Failure::Import(error)) if error.is_malformed() => {
                 ApiError::bad_data(format_args!("{error}; {hint}")).into_response()
             }

@@ -33,7 +33,7 @@ pub async fn handle(
     let (head, body) = request.into_parts();
     let version = match check_headers(&head.headers) {
         Ok(version) => version,
-        Err(error) => return explained(refused(error.into()), Reader::RemoteWrite(None), &head.headers, &peek(body).await).await,
+        Err(error) => return explained(refused(error.into()), Reader::RemoteWrite(None), &peek(body).await).await,
     };
     let (body, written, result) = match read(node, workspace, &head.headers, body).await {
         Ok((body, reservation)) => {
@@ -57,7 +57,7 @@ pub async fn handle(
         Ok(Accepted::Stored) => StatusCode::NO_CONTENT.into_response(),
         Ok(Accepted::Deduplicated) => StatusCode::ACCEPTED.into_response(),
         Err(error @ RemoteWriteError::Ingest(WriteError::Decode(_))) => {
-            explained(refused(error), Reader::RemoteWrite(Some(version)), &head.headers, &body).await
+            explained(refused(error), Reader::RemoteWrite(Some(version)), &body).await
         }
         Err(error) => {
             node.note_failed_write(&workspace.record.id, &error);

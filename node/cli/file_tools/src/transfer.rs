@@ -25,7 +25,6 @@ use exchange::chunk::ChunkError;
 use exchange::frame::FrameError;
 use exchange::json_lines::JsonLineError;
 use exchange::lines::LineTooLong;
-use exchange::sniff::Content;
 use exchange::text::TextError;
 use model::Labels;
 use tokio::runtime::Runtime;
@@ -132,10 +131,6 @@ pub(crate) enum LineError {
 /// The likely reason why a file cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Mistake {
-    #[error("this looks like {0}: {advice}", advice = .0.advice())]
-    Format(Content),
-    #[error("this looks like {0}: check --format, and keep each format in a file of its own")]
-    WrongReader(Content),
     #[error("the file looks cut off: copy it again, or end it with a line break if it is complete")]
     Cut,
     #[error("a scrape has no timestamps: send it through an agent, or add the time to each line")]

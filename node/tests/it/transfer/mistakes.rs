@@ -30,7 +30,7 @@ async fn cuts_and_other_formats_are_named() {
     let tool = Tool::of(&shared);
     cut_files_store_no_wrong_sample(&tool);
     a_whole_last_line_needs_no_line_break(&tool);
-    files_of_other_formats_are_named(&tool);
+    files_of_other_formats_are_refused(&tool);
     routes_name_other_formats(&shared.workspace_url()).await;
     assert_eq!(tool.stored("{__name__='wrong'}"), Content::new());
 }
@@ -99,17 +99,16 @@ fn a_whole_last_line_needs_no_line_break(tool: &Tool) {
     import(tool, format!("typed_e 1 {t}000\ntyped_e 2 {}", t + 60), &[]).expect(1, &["cut off"]);
 }
 
-fn files_of_other_formats_are_named(tool: &Tool) {
+fn files_of_other_formats_are_refused(tool: &Tool) {
     let t = midnight(2);
     let (text, json) = (format!("wrong{{job=\"a\"}} 1 {t}\n"), json_line(json!({"__name__": "wrong"}), t));
-    let cases: [(&[u8], &[&str], &str); 7] = [
-        (b"metric,value,time\nwrong,1,5", &[], "this looks like CSV: convert it"),
-        (br#"{"status":"success","data":{"resultType":"matrix","result":[]}}"#, &[], "a response of the query API"),
-        (b"{\n  \"metric\": {}\n}\n", &[], "one object on each line"),
+    let cases: [(&[u8], &[&str], &str); 6] = [
+        (b"metric,value,time\nwrong,1,5", &[], "input: line 1: "),
+        (br#"{"status":"success","data":{"resultType":"matrix","result":[]}}"#, &[], "input: line 1: "),
         (b"\x28\xb5\x2f\xfd\x24\0", &[], "neither text nor text compressed with gzip; unpack it"),
         (b"# TYPE wrong gauge\nwrong 1\n", &[], "a scrape has no timestamps"),
-        (text.as_bytes(), &["--format=json-lines"], "OpenMetrics text: check --format"),
-        (json.as_bytes(), &["--format=prometheus"], "JSON lines: check --format"),
+        (text.as_bytes(), &["--format=json-lines"], "line 1: not a line of VictoriaMetrics JSON"),
+        (json.as_bytes(), &["--format=prometheus"], "input: line 1: "),
     ];
     for (content, args, message) in cases {
         import(tool, content, args).expect(1, &[message]);
@@ -135,22 +134,18 @@ async fn routes_name_other_formats(url: &str) {
     let (text, json) = (b"wrong 1 5\n", json_line(json!({"__name__": "wrong"}), t).into_bytes());
     let pods = ["a", "b"].map(|pod| json_line(json!({"__name__": "pods", "pod": pod}), t)).concat();
     let (protobuf, version_2) = ("application/x-protobuf", "application/x-protobuf;proto=io.prometheus.write.v2.Request");
-    let cases: [(&str, &str, &[u8], u16, &str); 18] = [
+    let cases: [(&str, &str, &[u8], u16, &str); 14] = [
         ("write", "text/plain", text, 415, "content-type\nthe body looks like Prometheus or OpenMetrics text"),
         ("write", protobuf, text, 400, "snappy: corrupt input\nthe body looks like Prometheus or OpenMetrics text"),
         ("write", protobuf, &gzip(otlp), 400, "gzip data: remote write takes only snappy; OTLP belongs at"),
         ("write", protobuf, otlp, 400, "OTLP in protobuf: post it to api/v1/otlp/v1/metrics"),
         ("write", "application/json", br#"{"resourceMetrics":[]}"#, 415, "OTLP in JSON"),
-        ("write", protobuf, &write, 400, "an uncompressed remote write request"),
         ("write", protobuf, &compress(write_2), 400, "a remote write 2.0 request"),
         ("write", version_2, &compress(&write), 400, "a remote write 1.0 request"),
         ("otlp/v1/metrics", protobuf, &compress(&write), 400, "post it to api/v1/write"),
-        ("otlp/v1/metrics", protobuf, b"\x28\xb5\x2f\xfd\x24", 400, "send it with Content-Encoding: zstd"),
         ("otlp/v1/metrics", "text/plain", text, 415, "OpenMetrics text"),
         ("otlp/v1/metrics", "application/json", &json, 400, "post it to api/v1/import"),
         ("import", "", text, 400, "OpenMetrics text: import it with `flotilla tool import`"),
-        ("import", "", b"metric,value\nwrong,1\n", 400, "looks like CSV"),
-        ("import", "", &gzip(&json), 400, "send it with Content-Encoding: gzip"),
         ("import", "", &json[..json.len() - 5], 400, "looks cut off"),
         ("import?extra_label=pod=c", "", pods.as_bytes(), 400, "the labels of the other series in line 1"),
         ("import/chunks", "", &json, 400, "JSON lines: post it to api/v1/import"),

@@ -9,7 +9,7 @@ use std::path::Path;
 use clap::{Args, ValueEnum};
 use exchange::json_lines::{self, SECONDS};
 use exchange::lines::LineSplitter;
-use exchange::sniff::{Content, is_json, sniff};
+use exchange::sniff::is_json;
 use exchange::text::{Entry, Format, Parser};
 use indicatif::HumanCount;
 use model::time::format_time;
@@ -59,7 +59,7 @@ pub(super) fn read(paths: &[&Path], args: &FilesArgs, tmp_dir: &Path, survey: &m
             args.format.map(|format| if format == FileFormat::Openmetrics { Format::OpenMetrics } else { Format::Prometheus });
         let is_json = args.format.map(|format| format == FileFormat::JsonLines);
         let found = Found { needs_eof: args.format == Some(FileFormat::Openmetrics), ..Found::default() };
-        FileReader { path, survey, spill: &mut spill, parser: Parser::lenient(time_format), is_json, content: None, found }.read()?;
+        FileReader { path, survey, spill: &mut spill, parser: Parser::lenient(time_format), is_json, found }.read()?;
     }
     spill.finish()
 }
@@ -116,8 +116,6 @@ struct FileReader<'a, 'b> {
     parser: Parser,
     /// `None` until a line shows the format.
     is_json: Option<bool>,
-    /// What the start of the file looks like.
-    content: Option<Content>,
     found: Found,
 }
 
@@ -130,9 +128,6 @@ impl FileReader<'_, '_> {
             piece.clear();
             let is_at_end = input.text.by_ref().take(PIECE_BYTES).read_to_end(&mut piece).map_err(io_error(self.path))? == 0;
             self.survey.fingerprint.update(&piece);
-            if has_cr_line_ends.is_none() {
-                self.content = sniff(&piece);
-            }
             if is_at_end && input.is_cut.get() {
                 self.found.is_cut = true;
                 self.survey.damaged(TransferError::GzipCut { path: self.path.to_owned(), line: lines.lines() })?;
@@ -154,7 +149,7 @@ impl FileReader<'_, '_> {
             {
                 // Only a line without a line break is left at the end.
                 if let Err(source) = self.read_line(line, text, is_at_end) {
-                    let mistake = self.mistake(&source, text, is_at_end);
+                    let mistake = self.mistake(&source, is_at_end);
                     self.found.is_cut |= mistake == Some(Mistake::Cut);
                     self.survey.damaged(TransferError::Line { path: self.path.to_owned(), line, source, mistake })?;
                 }
@@ -202,16 +197,11 @@ impl FileReader<'_, '_> {
         Ok(())
     }
 
-    /// Guesses why a line cannot be read. Until a line has been read, the start of the file tells more than the line.
-    fn mistake(&self, error: &LineError, text: &[u8], is_unterminated: bool) -> Option<Mistake> {
-        let is_first = self.found.whole_range.is_none();
-        match (self.content.filter(|_| is_first).or_else(|| sniff(text)), error) {
-            (Some(content @ Content::Text), LineError::Json(_)) | (Some(content @ Content::JsonLines), LineError::Text(_)) => {
-                Some(Mistake::WrongReader(content))
-            }
-            (Some(content), _) if is_first && !matches!(content, Content::Text | Content::JsonLines) => Some(Mistake::Format(content)),
+    /// Guesses why a line cannot be read.
+    fn mistake(&self, error: &LineError, is_unterminated: bool) -> Option<Mistake> {
+        match error {
             _ if is_unterminated => Some(Mistake::Cut),
-            (_, LineError::NoTimestamp) if is_first => Some(Mistake::Scrape),
+            LineError::NoTimestamp if self.found.whole_range.is_none() => Some(Mistake::Scrape),
             _ => None,
         }
     }

@@ -7,7 +7,7 @@ use indicatif::HumanCount;
 use model::time::format_time;
 use serde::{Deserialize, Serialize};
 
-use crate::transfer::{Mistake, Progress, TimeRange, TransferError};
+use crate::transfer::{Progress, TimeRange, TransferError};
 
 /// The server's reason for samples that are older than the retention period.
 pub(super) const EXPIRED: &str = "greater_than_max_sample_age";
@@ -149,10 +149,7 @@ impl Summary {
     /// Counts and reports a damaged part if `is_skipped`, and returns its error otherwise.
     pub(super) fn damaged(&mut self, error: TransferError, is_skipped: bool, progress: &Progress) -> Result<(), TransferError> {
         if !is_skipped {
-            // Skipping does not help with a file of another format.
-            if !matches!(error, TransferError::Line { mistake: Some(Mistake::Format(_) | Mistake::WrongReader(_)), .. }) {
-                progress.note("Use --skip-damaged to import everything that can be read.");
-            }
+            progress.note("Use --skip-damaged to import everything that can be read.");
             return Err(error);
         }
         self.damaged_parts += 1;
