@@ -1,150 +1,69 @@
-//! Compressed answers: gzip or deflate, whichever `Accept-Encoding` names first.
+//! Compressed answers: gzip or deflate.
 
-use axum::body::{Body, HttpBody};
-use axum::extract::Request;
-use axum::http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, VARY};
-use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
-use axum::middleware::Next;
-use bytes::Bytes;
-use flate2::Compression;
-use flate2::write::{GzEncoder, ZlibEncoder};
-use futures::StreamExt;
-use futures::stream;
-use std::io::{self, Write};
+use axum::http::HeaderMap;
+use axum::http::header::ACCEPT_ENCODING;
+use tower_http::CompressionLevel;
+use tower_http::compression::CompressionLayer;
+use tower_http::compression::predicate::{And, NotForContentType, Predicate, SizeAbove};
 
 /// Answers of known size below this are sent as they are.
-pub const COMPRESS_BYTES_MIN: u64 = 1024;
-/// Bytes compressed between two moments at which the task may yield.
-const SLICE_BYTES: usize = 32 << 10;
+const COMPRESS_BYTES_MIN: u64 = 1024;
 
-/// A compression of answers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ContentEncoding {
-    /// RFC 1952.
-    Gzip,
-    /// RFC 1950, which HTTP calls deflate.
-    Deflate,
-}
-
-impl ContentEncoding {
-    /// The first encoding in `Accept-Encoding` that this server has; q-values do not rank, `q=0` excludes.
-    #[must_use]
-    pub fn choose(headers: &HeaderMap) -> Option<Self> {
-        let accepted = headers.get(ACCEPT_ENCODING)?.to_str().ok()?;
-        accepted.split(',').find_map(|token| {
-            let mut parts = token.split(';').map(str::trim);
-            let encoding = match parts.next()? {
-                "gzip" => Self::Gzip,
-                "deflate" => Self::Deflate,
-                _ => return None,
-            };
-            let excluded = parts.any(|p| p.strip_prefix("q=").and_then(|q| q.parse::<f32>().ok()).is_some_and(|q| q <= 0.0));
-            (!excluded).then_some(encoding)
-        })
-    }
-
-    fn token(self) -> HeaderValue {
-        HeaderValue::from_static(match self {
-            Self::Gzip => "gzip",
-            Self::Deflate => "deflate",
-        })
-    }
-}
-
-enum Encoder {
-    Gzip(GzEncoder<Vec<u8>>),
-    Deflate(ZlibEncoder<Vec<u8>>),
-}
-
-impl Encoder {
-    fn new(encoding: ContentEncoding) -> Self {
-        match encoding {
-            ContentEncoding::Gzip => Self::Gzip(GzEncoder::new(Vec::new(), Compression::fast())),
-            ContentEncoding::Deflate => Self::Deflate(ZlibEncoder::new(Vec::new(), Compression::fast())),
-        }
-    }
-
-    /// Compresses a slice and gives what is ready.
-    fn write(&mut self, slice: &[u8]) -> io::Result<Bytes> {
-        let ready = match self {
-            Self::Gzip(encoder) => {
-                encoder.write_all(slice)?;
-                encoder.get_mut()
-            }
-            Self::Deflate(encoder) => {
-                encoder.write_all(slice)?;
-                encoder.get_mut()
-            }
-        };
-        Ok(Bytes::from(std::mem::take(ready)))
-    }
-
-    fn finish(self) -> io::Result<Bytes> {
-        match self {
-            Self::Gzip(encoder) => encoder.finish(),
-            Self::Deflate(encoder) => encoder.finish(),
-        }
-        .map(Bytes::from)
-    }
-}
-
-/// Compresses `response` if the request (its `headers`) accepts it; small, empty, already encoded answers and event streams stay as
-/// they are.
-/// Sets `Vary: Accept-Encoding` in any case. Compresses as the client reads: a slow client holds one slice.
+/// Compresses answers as the client reads them. Event streams are exempt, since an encoder would hold events back.
 #[must_use]
-pub fn compress(headers: &HeaderMap, mut response: Response<Body>) -> Response<Body> {
-    response.headers_mut().append(VARY, HeaderValue::from_static("Accept-Encoding"));
-    let small = response.body().size_hint().exact().is_some_and(|n| n < COMPRESS_BYTES_MIN);
-    let bodiless = matches!(response.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
-    if small || bodiless || is_event_stream(response.headers()) || response.headers().contains_key(CONTENT_ENCODING) {
-        return response;
-    }
-    let Some(encoding) = ContentEncoding::choose(headers) else { return response };
-    response.headers_mut().remove(CONTENT_LENGTH);
-    response.headers_mut().insert(CONTENT_ENCODING, encoding.token());
-    response.map(|body| compressed_body(encoding, body))
+pub fn compression() -> CompressionLayer<And<SizeAbove, NotForContentType>> {
+    let predicate = SizeAbove::new(COMPRESS_BYTES_MIN).and(NotForContentType::SSE);
+    CompressionLayer::new().quality(CompressionLevel::Fastest).compress_when(predicate)
 }
 
-/// An encoder would hold events back until a block is full.
-fn is_event_stream(headers: &HeaderMap) -> bool {
-    headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"text/event-stream"))
-}
-
-/// Middleware for the query API: [`compress`] on every answer.
-pub async fn middleware(request: Request, next: Next) -> Response<Body> {
-    let accept = request.headers().get(ACCEPT_ENCODING).cloned();
-    let response = next.run(request).await;
-    compress(&accept.into_iter().map(|value| (ACCEPT_ENCODING, value)).collect(), response)
-}
-
-fn compressed_body(encoding: ContentEncoding, body: Body) -> Body {
-    let slices = body.into_data_stream().flat_map(|frame| {
-        stream::iter(match frame {
-            Ok(bytes) => slices_of(bytes).map(Ok).collect(),
-            Err(error) => vec![Err(error)],
-        })
-    });
-    let compressed = stream::unfold(Some((Encoder::new(encoding), slices.boxed())), |state| async move {
-        let (mut encoder, mut slices) = state?;
-        loop {
-            let ready = match slices.next().await {
-                Some(Ok(slice)) => encoder.write(&slice),
-                Some(Err(error)) => Err(io::Error::other(error)),
-                None => return Some((encoder.finish(), None)),
-            };
-            match ready {
-                Ok(ready) if ready.is_empty() => tokio::task::yield_now().await,
-                Ok(ready) => return Some((Ok(ready), Some((encoder, slices)))),
-                Err(error) => return Some((Err(error), None)),
-            }
-        }
-    });
-    Body::from_stream(compressed)
-}
-
-fn slices_of(mut bytes: Bytes) -> impl Iterator<Item = Bytes> {
-    std::iter::from_fn(move || (!bytes.is_empty()).then(|| bytes.split_to(bytes.len().min(SLICE_BYTES))))
+/// Whether a request takes a file that is stored with gzip.
+#[must_use]
+pub fn accepts_gzip(headers: &HeaderMap) -> bool {
+    let accepted = headers.get(ACCEPT_ENCODING).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    accepted.split(',').any(|coding| {
+        let mut parts = coding.split(';').map(str::trim);
+        parts.next() == Some("gzip") && !parts.any(|part| part.strip_prefix("q=").is_some_and(|weight| weight.parse() == Ok(0.0)))
+    })
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+    use axum::body::{Body, to_bytes};
+    use axum::http::Request;
+    use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+    use axum::routing::{MethodRouter, get};
+    use flate2::read::{GzDecoder, ZlibDecoder};
+    use std::io::read_to_string;
+    use tower::ServiceExt;
+
+    #[tokio::test]
+    async fn large_answers_are_compressed_unless_they_are_events() {
+        for (accept, content_type, bytes, encoding) in [
+            ("br, gzip", "application/json", 1 << 20, Some("gzip")),
+            ("gzip;q=0, deflate", "application/json", 1024, Some("deflate")),
+            ("identity", "application/json", 1024, None),
+            ("gzip", "application/json", 1023, None),
+            ("gzip", "text/event-stream", 1024, None),
+        ] {
+            let route: MethodRouter = get(move || async move { ([(CONTENT_TYPE, content_type)], "x".repeat(bytes)) });
+            let request = Request::get("/").header(ACCEPT_ENCODING, accept).body(Body::empty()).unwrap();
+            let (head, body) = route.route_layer(compression()).oneshot(request).await.unwrap().into_parts();
+            assert_eq!(head.headers.get(CONTENT_ENCODING).map(|value| value.to_str().unwrap()), encoding, "{accept}");
+            let body = to_bytes(body, usize::MAX).await.unwrap();
+            let text = match encoding {
+                Some("gzip") => read_to_string(GzDecoder::new(&body[..])),
+                Some(_) => read_to_string(ZlibDecoder::new(&body[..])),
+                None => read_to_string(&body[..]),
+            };
+            assert!(text.unwrap() == "x".repeat(bytes), "{accept}");
+        }
+    }
+
+    #[test]
+    fn gzip_is_accepted_unless_its_weight_is_zero() {
+        for (accept, expected) in [("deflate, gzip", true), ("gzip;q=0.1", true), ("gzip; q=0.000", false), ("br", false)] {
+            assert_eq!(accepts_gzip(&HeaderMap::from_iter([(ACCEPT_ENCODING, accept.parse().unwrap())])), expected, "{accept}");
+        }
+    }
+}

@@ -81,7 +81,9 @@ pub fn build(shared: Shared) -> Router {
     for route in routes::all() {
         let handler = move |State(shared): State<Shared>, path: PathValues, request: Request<Body>| traced(shared, route, path, request);
         let methods = paths.remove(route.path).unwrap_or_default();
-        paths.insert(route.path, methods.merge(on(route.methods, handler)));
+        let served = on(route.methods, handler);
+        let served = if is_write(route) { served } else { served.route_layer(encoding::compression()) };
+        paths.insert(route.path, methods.merge(served));
     }
     let mut router = Router::new();
     for (path, methods) in paths {
@@ -90,6 +92,10 @@ pub fn build(shared: Shared) -> Router {
         router = router.route(path, methods.merge(options(handler)));
     }
     router.fallback(fallback).with_state(shared)
+}
+
+fn is_write(route: &Route) -> bool {
+    matches!(route.endpoint, Endpoint::RemoteWrite | Endpoint::Otlp(_))
 }
 
 fn preflight(shared: &Shared, is_read_api: bool, request: &Request<Body>) -> Response {
@@ -137,8 +143,7 @@ async fn answer(shared: Shared, route: &'static Route, Path(path): PathValues, r
     let began = Instant::now();
     let headers = request.headers().clone();
     let is_http1 = request.version() < Version::HTTP_2;
-    let is_write = matches!(route.endpoint, Endpoint::RemoteWrite | Endpoint::Otlp(_));
-    let may_wait = is_write && shared.node.get().is_some_and(|node| node.cluster().config().ingest.batch_wait);
+    let may_wait = is_write(route) && shared.node.get().is_some_and(|node| node.cluster().config().ingest.batch_wait);
     let pause = request.extensions().get::<Pause>().filter(|_| may_wait).map(|pause| pause.0);
     if let (Some(pause), Some(node)) = (pause, shared.node.get())
         && let Some(start) = shared.alignment.start(pause, node.cluster().clock().now_ms())
@@ -151,9 +156,6 @@ async fn answer(shared: Shared, route: &'static Route, Path(path): PathValues, r
         (None, None) if route.endpoint == Endpoint::Healthy => health::healthy(),
         (None, None) => health::service_unavailable(false, &shared.waiting.lock()),
     };
-    if !is_write {
-        response = encoding::compress(&headers, response);
-    }
     // Behind a balancer of connections, a client would otherwise stay with this node until it stops.
     if is_http1 && shared.node.get().is_some_and(|node| node.cluster().is_stopping()) {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));

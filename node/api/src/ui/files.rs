@@ -2,7 +2,7 @@
 //!
 //! All pages are directly below `/ui/` and all references are relative, so a proxy can add any path prefix.
 
-use crate::http::encoding::ContentEncoding;
+use crate::http::encoding::accepts_gzip;
 use crate::http::error::plain;
 use crate::http::respond;
 use crate::routes;
@@ -139,7 +139,7 @@ async fn asset(assets: Assets, name: String, request: HeaderMap) -> Response {
         (VARY, "Accept-Encoding"),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
     ];
-    if ContentEncoding::choose(&request) == Some(ContentEncoding::Gzip) {
+    if accepts_gzip(&request) {
         return (headers, [(CONTENT_ENCODING, "gzip")], bytes).into_response();
     }
     match base::task::blocking(move || decompress(bytes)).await {
