@@ -196,7 +196,8 @@ mod tests {
     fn workspaces_are_told_in_words_and_not_in_json() {
         let pending = json!({"generation": 2, "rev": 2, "from_ms": 1_000, "shards": [1, 2, 3, 8, 9, 10]});
         let generations = json!([{"generation": 1, "rev": 1, "from_ms": i64::MIN, "shards": [1, 2, 3]}]);
-        let default = json!({"id": "default", "shards": 3, "generations": generations, "pending": pending, "acceptedBy": [2], "keys": 0});
+        let default =
+            json!({"id": "default", "shards": 3, "generations": generations, "pending": pending, "acceptedBy": [2], "keys": 0, "gaps": []});
         let shown = show(&CtlCommand::Workspace { id: None, command: None }, &json!([default]));
         assert_eq!(
             rows(&shown),
