@@ -62,9 +62,8 @@ const INTEGRATIONS_MAX: usize = 100;
 const ALL_INTEGRATIONS_MAX: usize = 10_000;
 
 const KEYS: &str = "name labels webhook_configs email_configs pagerduty_configs opsgenie_configs slack_configs sns_configs \
-                    telegram_configs discord_configs msteamsv2_configs";
-/// The integrations that version 0.2.0 refuses.
-const NEWER_KEYS: &str = "victorops_configs pushover_configs webex_configs incidentio_configs rocketchat_configs mattermost_configs";
+                    telegram_configs discord_configs msteamsv2_configs victorops_configs pushover_configs webex_configs \
+                    incidentio_configs rocketchat_configs mattermost_configs";
 const UNSUPPORTED_KEYS: &str = "wechat_configs msteams_configs jira_configs";
 
 type Parser = fn(&Node, &Global, &mut Findings) -> Result<Settings, ConfigError>;
@@ -135,7 +134,7 @@ impl Receiver {
     /// # Errors
     /// Alertmanager rejects the receiver. The settings of unsupported integrations are not validated.
     pub fn parse(node: &Node, global: &Global, findings: &mut Findings) -> Result<Self, ConfigError> {
-        let section = Section::new(node, "receiver", &[KEYS, NEWER_KEYS, UNSUPPORTED_KEYS], findings)?;
+        let section = Section::new(node, "receiver", &[KEYS, UNSUPPORTED_KEYS], findings)?;
         let mut integrations = Vec::new();
         for (kind, send_resolved, parse) in KINDS {
             for (index, item) in section.list(&format!("{kind}_configs"))?.iter().enumerate() {
@@ -159,10 +158,6 @@ impl Receiver {
             if !section.list(key)?.is_empty() {
                 findings.refuse(section.line_of(key), Refused::Integration { key });
             }
-        }
-        if let Some(key) = NEWER_KEYS.split_whitespace().find(|key| section.is_set(key)) {
-            let setting = Refused::Setting { key: key.to_owned(), reason: "not all nodes are upgraded yet" };
-            findings.refusal_until_upgrade.get_or_insert(Refusal { line: section.line_of(key), setting });
         }
         let name = section.required("name", "missing name in receiver")?;
         let mut labels = section.text_map("labels")?;

@@ -73,12 +73,6 @@ impl Directory {
         self.session_keys.clear();
     }
 
-    /// Whether a token or a role is disabled, which binaries before feature level 10 cannot read.
-    #[must_use]
-    pub fn has_disabled(&self) -> bool {
-        self.tokens.values().any(|token| token.is_disabled) || self.roles.values().any(|role| role.is_disabled)
-    }
-
     /// Returns the stored policies that grant or narrow access: named ones, inline ones, and those of tokens.
     pub fn documents(&self) -> impl Iterator<Item = &PolicyDocument> {
         let (users, groups) = (self.users.values().map(|user| &user.attached), self.groups.values().map(|group| &group.attached));

@@ -42,7 +42,7 @@ pub const WORKSPACES_PER_QUERY_MAX: usize = 16;
 pub const REGEX_BYTES_DEFAULT: usize = 256 << 10;
 /// Text of one regular expression under any configuration. Only this limit applies to stored and replicated expressions.
 pub const REGEX_BYTES_MAX: usize = 1 << 20;
-/// Text of a regular expression that every release compiles. A longer one needs feature level 8 to be replicated.
+/// Text of a regular expression that every release compiles.
 pub const SHORT_REGEX_BYTES_MAX: usize = 4 << 10;
 /// Steps of one range query.
 pub const QUERY_POINTS_MAX: i64 = 11_000;

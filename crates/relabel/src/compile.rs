@@ -11,8 +11,6 @@ use xxhash_rust::xxh3::xxh3_64;
 pub const RULES_MAX: usize = 100;
 /// Bytes of all that is written in them.
 pub const RULES_BYTES_MAX: usize = 1 << 20;
-/// The same limit before feature level 8.
-const SHORT_RULES_BYTES_MAX: usize = 64 << 10;
 /// Bytes of one compiled short pattern: every node keeps those of all workspaces.
 const PROGRAM_BYTES_MAX: usize = 512 << 10;
 
@@ -117,13 +115,6 @@ pub fn check_lengths(rules: &[RelabelRule], regex_bytes_max: usize) -> Result<()
     (1..).zip(rules).try_for_each(|(number, rule)| {
         check_length(rule.regex.as_bytes(), regex_bytes_max).map_err(|error| RulesError::Rule { number, fault: error.into() })
     })
-}
-
-/// Whether rules exceed what nodes before feature level 8 can compile.
-#[must_use]
-pub fn are_long(rules: &[RelabelRule]) -> bool {
-    rules.iter().any(|rule| rule.regex.len() > SHORT_REGEX_BYTES_MAX)
-        || rules.iter().map(RelabelRule::text_bytes).sum::<usize>() > SHORT_RULES_BYTES_MAX
 }
 
 /// Tells rules from others; 0 for none.

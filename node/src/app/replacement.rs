@@ -29,7 +29,7 @@ pub(super) async fn run(node: Arc<ApiHandle>, shared: Shared, replacement: Repla
     history::run(&node, &shared, &replacement).await;
     tokio::join!(
         Box::pin(size_limit::run(&node, &replacement)),
-        Box::pin(history::report_retention_after_upgrade(&node, &replacement)),
+        Box::pin(history::ensure_retention_reported(&node, &replacement)),
         async {
             // A trial neither writes nor locks anything in the directory.
             if replacement.trial.is_none() {

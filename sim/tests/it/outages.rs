@@ -8,10 +8,9 @@ mod restarts;
 mod sources;
 
 use crate::reshard::reshard;
-use crate::support::{NO_USAGE_TRACKING, TIMEOUT, call, data, status};
+use crate::support::{NO_USAGE_TRACKING, TIMEOUT, call, data, status, wait_level};
 use check::{Notifications, Run};
 use futures::future::{join_all, select};
-use meta::{LEVEL, LEVEL_WAITING_ALERTS};
 use sim::random::Random;
 use sim::scenario::{self, Cluster, Node};
 use sources::{AGENTS, COUNTER, FAULT, Sender, Signal};
@@ -87,7 +86,6 @@ impl<'c> Site<'c> {
         self.senders.iter().filter(|sender| sender.instance == instance).for_each(Sender::die);
     }
 
-    /// Nodes that restart afterwards are upgraded.
     async fn fail(&self, nodes: &[Node<'c>], fault: Fault, seconds: u64) {
         self.serving.borrow_mut().retain(|node| !nodes.contains(node));
         for node in nodes {
@@ -100,7 +98,6 @@ impl<'c> Site<'c> {
         let start_ms = self.cluster.now_ms();
         self.sleep(seconds).await;
         self.cluster.heal();
-        nodes.iter().for_each(|node| node.upgrade());
         nodes.iter().for_each(|node| node.start());
         join_all(nodes.iter().map(|node| node.ready())).await;
         self.serving.replace(self.cluster.nodes());
@@ -130,22 +127,13 @@ impl<'c> Site<'c> {
     }
 }
 
-/// What a run begins with.
-struct Setup {
-    level: u32,
-    /// The rule files besides those of [`rules`], by namespace.
-    files: Vec<(String, String)>,
-}
-
-impl Default for Setup {
-    fn default() -> Self {
-        Self { level: LEVEL, files: Vec::new() }
-    }
-}
-
 /// Starts a cluster, runs `faults` beside the senders, lets it recover, and compares it with the references.
-async fn compare<const N: usize>(cluster: &Cluster, setup: Setup, faults: impl AsyncFnOnce(&Site<'_>, &mut Random)) -> Run {
-    let Setup { level, mut files } = setup;
+/// `files` has the rule files besides those of [`rules`], by namespace.
+async fn compare<const N: usize>(
+    cluster: &Cluster,
+    mut files: Vec<(String, String)>,
+    faults: impl AsyncFnOnce(&Site<'_>, &mut Random),
+) -> Run {
     files.push(("main".to_owned(), rules()));
     let mut random = cluster.random(&format!("outages of {N} nodes"));
     let folder = tempfile::tempdir().unwrap();
@@ -165,9 +153,8 @@ async fn compare<const N: usize>(cluster: &Cluster, setup: Setup, faults: impl A
         NO_USAGE_TRACKING,
         "--cluster.scale-lead=20s",
     ];
-    cluster.set_initial_level(level);
     let nodes: [Node<'_>; N] = cluster.start(&flags).await;
-    cluster.eventually("the initial level", TIMEOUT, async || (status(nodes[0]).await["level"] == level).then_some(())).await;
+    wait_level(&nodes).await;
     let senders = Sender::all(cluster.now_ms(), &mut random);
     let site = Site { cluster, senders, serving: RefCell::new(nodes.to_vec()), outages: RefCell::default() };
     let script = async {
@@ -191,7 +178,7 @@ async fn compare<const N: usize>(cluster: &Cluster, setup: Setup, faults: impl A
         let recorded = sources::stored(nodes[0], "{__name__=~'.+:.+'}").await;
         let parse = |text: &str| alerting::rules::parse_file(text.as_bytes(), &|_| Ok(())).unwrap().groups;
         let rules = files.iter().map(|(namespace, text)| (namespace.clone(), parse(text))).collect();
-        Run { rules, inputs, outages, times, recorded, incidents, is_upgraded: level == LEVEL || N == 1 }
+        Run { rules, inputs, outages, times, recorded, incidents }
     };
     let sending = join_all(site.senders.iter().map(|sender| sender.run(&site)));
     let futures::future::Either::Left((run, _)) = select(Box::pin(script), pin!(sending)).await else { panic!("all senders have died") };
@@ -220,7 +207,7 @@ fn rules_wait_for_the_backlog_of_a_long_outage_and_say_so() {
             assert!(problems.contains("rules_waiting") && !problems.contains("rules_failing"), "{problems}");
             assert!(waiting > Some(10.0), "{waiting:?}");
         };
-        compare::<1>(cluster, Setup::default(), faults).await;
+        compare::<1>(cluster, Vec::new(), faults).await;
         let node = cluster.nodes()[0];
         assert_eq!(status(node).await["verdict"], "healthy");
         assert_eq!(node.metric(r#"flotilla_rules_waiting{workspace="default"}"#).await, Some(0.0));
@@ -234,7 +221,7 @@ fn a_sender_that_dies_in_an_outage_pages_and_costs_the_others_no_slot() {
             site.kill_sender("mortal");
             site.fail(&site.cluster.nodes(), Fault::Kill, 100).await;
         };
-        let run = compare::<1>(cluster, Setup::default(), faults).await;
+        let run = compare::<1>(cluster, Vec::new(), faults).await;
         assert!(run.incidents.0.keys().any(|alert| alert.get("alertname") == Some("mortal_absent")));
     });
 }
@@ -258,7 +245,7 @@ fn a_rolling_restart_does_not_move_the_end_of_a_wait() {
             }
             assert_eq!(site.cluster.eventually("the group still waits", TIMEOUT, end).await, announced);
         };
-        compare::<3>(cluster, Setup::default(), faults).await;
+        compare::<3>(cluster, Vec::new(), faults).await;
     });
 }
 
@@ -276,23 +263,12 @@ fn a_failover_does_not_wait_for_a_dead_sender() {
             }
             site.sleep(60).await;
         };
-        compare::<3>(cluster, Setup::default(), faults).await;
+        compare::<3>(cluster, Vec::new(), faults).await;
     });
 }
 
-#[test]
-fn the_upgrade_of_a_single_node_costs_no_slot() {
-    scenario::run(async |cluster| {
-        let faults = async |site: &Site<'_>, _: &mut Random| site.fail(&site.cluster.nodes(), Fault::Stop, 70).await;
-        compare::<1>(cluster, Setup { level: LEVEL_WAITING_ALERTS - 1, ..Setup::default() }, faults).await;
-        assert_eq!(status(cluster.nodes()[0]).await["level"], LEVEL);
-    });
-}
-
-/// A fifth of the seeds begin before an upgrade, which their restarts carry out partly or completely.
 async fn compare_generated<const N: usize>(cluster: &Cluster, files: Vec<(String, String)>) {
-    let level = if cluster.random("level").chance(20) { LEVEL_WAITING_ALERTS - 1 } else { LEVEL };
-    compare::<N>(cluster, Setup { level, files }, async |site, random| site.fail_at_random(random).await).await;
+    compare::<N>(cluster, files, async |site, random| site.fail_at_random(random).await).await;
 }
 
 #[test]

@@ -3,8 +3,6 @@
 use super::config::{Config, ConfigError};
 use crate::receivers::{DEFAULT_TEMPLATES, Fault, Findings, Refusal, Refused, RenderError};
 use crate::template::{ParseError, TemplateSet};
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use std::sync::{Arc, LazyLock};
 use yaml::print;
 
@@ -75,8 +73,6 @@ pub struct Definition {
     pub faults: Vec<Fault>,
     /// Each `proxy_url`. Only a server can tell whether it names its proxy, and checks that before it stores the definition.
     pub proxies: Vec<Refusal>,
-    /// The first integration that a node of version 0.2.0 refuses. As a leader, such a node would deliver nothing for the workspace.
-    pub refusal_until_upgrade: Option<Refusal>,
     refusals_if_new: Vec<Refusal>,
 }
 
@@ -114,7 +110,7 @@ impl Definition {
         };
         let mut findings = Findings::default();
         let config = Config::parse(text.as_bytes(), &mut findings)?;
-        let Findings { refusals, refusals_if_new, refusal_until_upgrade, mut warnings, faults } = findings;
+        let Findings { refusals, refusals_if_new, mut warnings, faults } = findings;
         let (proxies, refusals): (Vec<_>, Vec<_>) =
             refusals.into_iter().partition(|refusal| matches!(refusal.setting, Refused::Proxy { .. }));
         if let Some(refusal) = refusals.into_iter().next() {
@@ -131,15 +127,7 @@ impl Definition {
             root.as_mapping().into_iter().flatten().filter(|entry| !["template_files", "alertmanager_config"].contains(&&*entry.key));
         warnings.extend(unknown.map(|entry| format!("line {}: the key {:?} is ignored", entry.line, entry.key)));
         warnings.extend(document.warning());
-        Ok(Self {
-            config: Arc::new(config),
-            templates: templates(files)?,
-            warnings,
-            faults,
-            proxies,
-            refusal_until_upgrade,
-            refusals_if_new,
-        })
+        Ok(Self { config: Arc::new(config), templates: templates(files)?, warnings, faults, proxies, refusals_if_new })
     }
 
     /// Returns the definition of a workspace that has no valid one. Its only receiver has no integration.
@@ -152,7 +140,6 @@ impl Definition {
             warnings: Vec::new(),
             faults: Vec::new(),
             proxies: Vec::new(),
-            refusal_until_upgrade: None,
             refusals_if_new: Vec::new(),
         }
     }
@@ -171,13 +158,6 @@ fn templates(files: &[yaml::Entry]) -> Result<TemplateSet, DefinitionError> {
         set.add(&file.key, text).map_err(|error| DefinitionError::Template { name: file.key.to_string(), error })?;
     }
     Ok(set)
-}
-
-/// Returns whether a stored definition, given in base64, is valid and has a [`Definition::refusal_until_upgrade`].
-#[must_use]
-pub fn needs_upgrade(data: &str) -> bool {
-    let definition = BASE64_STANDARD.decode(data).ok().and_then(|bytes| Definition::parse(&bytes).ok());
-    definition.is_some_and(|definition| definition.refusal_until_upgrade.is_some())
 }
 
 /// Returns a stored definition without its secrets and comments. Of an invalid one it returns only a comment, because its secrets cannot

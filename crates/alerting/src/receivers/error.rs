@@ -76,8 +76,6 @@ pub struct Findings {
     pub refusals: Vec<Refusal>,
     /// Settings that only a configuration that is already stored may have.
     pub refusals_if_new: Vec<Refusal>,
-    /// The first integration that a node of version 0.2.0 refuses.
-    pub refusal_until_upgrade: Option<Refusal>,
     /// Problems that do not prevent the use of the configuration.
     pub warnings: Vec<String>,
     /// Integrations that cannot deliver anything. The others are not affected.

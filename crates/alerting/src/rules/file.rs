@@ -193,9 +193,7 @@ impl<'a> Reader<'a> {
 
     /// Reads the query offset of a group under either of its names, and the fields that only Mimir has.
     fn mimir_fields(&mut self, node: &Node) -> (Option<i64>, MimirFields) {
-        let is_mimirs = |entry: &yaml::Entry| ["evaluation_delay", ALIGN_FIELD, "source_tenants"].contains(&&*entry.key);
-        let is_given = node.as_mapping().unwrap_or_default().iter().any(is_mimirs);
-        let (mut offset_ms, mut fields) = (None, MimirFields { is_given, ..MimirFields::default() });
+        let (mut offset_ms, mut fields) = (None, MimirFields::default());
         for name in ["query_offset", "evaluation_delay"] {
             let Some(given_ms) = self.duration(node, name) else { continue };
             if offset_ms.replace(given_ms).is_some_and(|other_ms| other_ms != given_ms) {

@@ -31,8 +31,6 @@ pub struct RuleGroup {
 pub struct MimirFields {
     /// Which names the query offset was given under. Clients compare what they read back with what they stored.
     pub(super) offset_names: Vec<&'static str>,
-    /// Whether the text has any of these fields, even an empty one.
-    pub is_given: bool,
     /// Whether the group is evaluated at the multiples of its interval.
     pub is_aligned: bool,
     /// The workspaces that its queries read. If there are none, they read the group's own.

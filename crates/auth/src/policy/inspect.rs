@@ -7,7 +7,7 @@ use super::context::{Context, Found};
 use super::evaluate::{Decision, Denial, NamedPolicy, PolicySet};
 use super::labels::{LabelScope, MatcherSet};
 use super::principal::Match;
-use super::{Effect, Key, Policy, PolicyKind, Statement};
+use super::{Effect, Key, Policy, Statement};
 use crate::action::{Action, ResourceType};
 use crate::arn::{Arn, Home};
 
@@ -21,13 +21,6 @@ pub struct Naming {
 }
 
 impl Policy {
-    /// Whether one of its names or patterns matches only `action`. A binary that lacks the action rejects such a policy.
-    #[must_use]
-    pub fn depends_on(&self, action: Action) -> bool {
-        let mut texts = self.statements.iter().flat_map(|statement| &statement.actions.texts);
-        texts.any(|text| super::parse::matching(PolicyKind::Identity, text).is_some_and(|set| set.iter().eq([action])))
-    }
-
     /// Returns the keys of all its conditions.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
         self.statements.iter().flat_map(|statement| &statement.conditions).map(|condition| &condition.key)

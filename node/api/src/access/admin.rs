@@ -17,7 +17,7 @@ use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use meta::conditional::Part;
-use meta::{LEVEL_SERVICE, MetaCommand, MetaResponse};
+use meta::{MetaCommand, MetaResponse};
 use rand::RngExt;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -84,21 +84,9 @@ pub async fn change(node: &ApiHandle, kind: &str, granted: &Granted, request: Re
     let fields: Map<String, Value> =
         if bytes.is_empty() { Map::new() } else { crate::http::user_json::parse(&bytes).map_err(ApiError::bad_data)? };
     let unavailable = |reason: String| ApiError::new(ErrorType::Unavailable, reason);
-    if node.cluster().meta().get().level < LEVEL_SERVICE {
-        return Err(unavailable("this operation is available once every node is upgraded".to_owned()));
-    }
     let now_ms = node.cluster().time().now().map_err(|e| unavailable(e.to_string()))?;
     let Made { command, shown } = made(node, kind, fields, now_ms)?;
     check_effect(&command)?;
-    if matches!(command, Command::SetTokenActive { .. } | Command::SetRoleActive { .. }) {
-        crate::admin::limits_api::ensure_level(node, meta::LEVEL_DISABLED_CREDENTIALS)?;
-    }
-    if node.cluster().meta().get().directory.refusal_without_on_call_policy(&command).is_some() {
-        crate::admin::limits_api::ensure_level(node, meta::LEVEL_ON_CALL_POLICY)?;
-    }
-    if let Some(document) = policy_of(&command) {
-        check_level(node.cluster().meta().get().level, &document).map_err(unavailable)?;
-    }
     let precondition = etag::precondition(&head.headers);
     let expectation = if precondition.is_none() { None } else { condition::expect(node, granted, precondition, part_of(&command)?) };
     let matching = namesakes::matching(node, &command).await?;
@@ -173,14 +161,6 @@ fn policy_of(command: &Command) -> Option<PolicyDocument> {
         | Command::CreateToken { policy: Some(document), .. } => PolicyDocument::parse(PolicyKind::Identity, document).ok(),
         _ => None,
     }
-}
-
-/// Refuses a policy that an older node would reject, which would make the replicas of the meta group differ.
-pub(crate) fn check_level(level: u32, document: &PolicyDocument) -> Result<(), String> {
-    if let Some((action, _)) = meta::actions::missing(document, level) {
-        return Err(format!("the action {action} is available once every node is upgraded"));
-    }
-    Ok(())
 }
 
 fn refused(fact: &Fact) -> ApiError {

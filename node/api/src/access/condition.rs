@@ -7,14 +7,12 @@ use axum::response::Response;
 use cluster::meta_client::{self, MetaError};
 use meta::conditional::{Conditional, Expectation, Part};
 use meta::precondition::{Precondition, Version};
-use meta::{LEVEL_CONDITIONAL, LEVEL_UNDO, MetaCommand, MetaResponse, MetaState};
+use meta::{MetaCommand, MetaResponse};
 use storage::removals;
 
 /// Why a change has no response. One that was proposed may still take effect.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    #[error("If-Match and If-None-Match are available once every node is upgraded")]
-    OldBinaries,
     #[error("{reason}")]
     NoTime { reason: String },
     #[error(transparent)]
@@ -31,23 +29,16 @@ pub(crate) fn expect(node: &ApiHandle, granted: &Granted, precondition: Precondi
 pub(crate) async fn propose(node: &ApiHandle, expectation: Option<Expectation>, command: MetaCommand) -> Result<MetaResponse, Error> {
     let command = match expectation {
         None => command,
-        Some(_) if node.cluster().meta().get().level < LEVEL_CONDITIONAL => return Err(Error::OldBinaries),
         Some(expectation) => {
             let now_ms = node.cluster().time().now().map_err(|error| Error::NoTime { reason: error.to_string() })?;
             MetaCommand::Conditional { change: Box::new(Conditional { expectation, command, now_ms }) }
         }
     };
-    let is_tracked = command.served_workspace().is_some() && node.cluster().meta().get().level >= LEVEL_UNDO;
-    let command = match is_tracked {
+    let command = match command.served_workspace().is_some() {
         true => MetaCommand::Tracked { origin: removals::origin(node.cluster(), change::author()), command: Box::new(command) },
         false => command,
     };
     Ok(meta_client::propose(node.cluster(), command).await?)
-}
-
-/// Returns the version of a part for its `ETag`. There is none until the cluster can check it, so clients make unconditional changes.
-pub(crate) fn version(meta: &MetaState, part: &Part) -> Option<Version> {
-    meta.version_of(part).filter(|_| meta.level >= LEVEL_CONDITIONAL)
 }
 
 /// Sets the `ETag` header if there is a version.

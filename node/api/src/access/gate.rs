@@ -75,11 +75,10 @@ impl Granted {
         granted
     }
 
-    /// Returns the caller as the author of what it stores. There is none without access control, or until every node can decode it.
-    pub(crate) fn author(&self, node: &ApiHandle) -> Option<Author> {
+    /// Returns the caller as the author of what it stores. There is none without access control.
+    pub(crate) fn author(&self) -> Option<Author> {
         let (principal, (.., environment)) = (self.principal.as_ref()?, self.request.as_ref()?);
-        let author = || Author { identity: principal.identity.clone(), source_ip: environment.source_ip, is_tls: environment.is_tls };
-        (node.cluster().meta().get().level >= meta::LEVEL_GRANTS).then(author)
+        Some(Author { identity: principal.identity.clone(), source_ip: environment.source_ip, is_tls: environment.is_tls })
     }
 
     /// Decides on something else that the request needs, in its circumstances. Returns none if access is not controlled.

@@ -4,7 +4,6 @@
 use super::decide::Decider;
 use super::subject::Subject;
 use crate::ApiHandle;
-use crate::admin::limits_api::ensure_level;
 use crate::amp::{ControlError, scrapers};
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
@@ -21,7 +20,7 @@ use cluster::meta_client::{newest, propose};
 use cluster::propagation;
 use meta::forwarding::Origin;
 use meta::grants::Author;
-use meta::{LEVEL_GRANTS, MetaCommand, MetaState};
+use meta::{MetaCommand, MetaState};
 use serde::Serialize;
 use std::collections::{BTreeSet, HashMap};
 
@@ -150,7 +149,6 @@ pub(crate) async fn answer(
         }
         GrantEndpoint::EndRuleGrant => end_rules(node, &meta, part("workspace"), part("reader")).await?,
         GrantEndpoint::EndScraperGrant => {
-            ensure_level(node, LEVEL_GRANTS)?;
             if let Err(error) = scrapers::pause(node, part("scraper")).await {
                 return Ok(ControlError::into_response(error));
             }
@@ -161,7 +159,6 @@ pub(crate) async fn answer(
 }
 
 async fn end_rules(node: &ApiHandle, meta: &MetaState, source: &str, reader: &str) -> Result<(), ApiError> {
-    ensure_level(node, LEVEL_GRANTS)?;
     if !meta.workspaces.get(reader).is_some_and(|record| record.service.readable_sources().contains(source)) {
         return Err(ApiError::new(ErrorType::NotFound, format_args!("no rules of a workspace {reader} may read workspace {source}")));
     }

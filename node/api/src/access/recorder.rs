@@ -12,9 +12,9 @@ use auth::Action;
 use auth::audit::{Class, Details, Judgement, Record, RequestId, Usage, Who};
 use cluster::meta_client::{MetaError, newest, propose};
 use futures::future::BoxFuture;
-use meta::audit::{Batch, Put};
+use meta::audit::Put;
 use meta::command::AuditCommand;
-use meta::{LEVEL_AUDIT, MetaCommand, MetaResponse};
+use meta::{MetaCommand, MetaResponse};
 use model::Timestamp;
 use parking_lot::Mutex;
 use queue::{FOLDED_FOR, Queue, Ticket};
@@ -99,20 +99,11 @@ pub(super) async fn begin(node: &ApiHandle, record: &Record) -> Result<Begun, Be
     if !recorder.queue.lock().has_room(record) {
         return Err(BeginError::Full);
     }
-    // An older log cannot complete a record, so it gets only the final one.
-    let can_complete = node.cluster().meta().get().level >= LEVEL_AUDIT;
-    if can_complete && recorder.is_committed(recorder.push(record.clone()), BEGIN_TIMEOUT, node.cluster().clock().monotonic()).await {
+    if recorder.is_committed(recorder.push(record.clone()), BEGIN_TIMEOUT, node.cluster().clock().monotonic()).await {
         return Ok(Begun::Yes);
     }
-    match journal::write(node, record).await {
-        Ok(()) => Ok(Begun::InJournal),
-        Err(error) if can_complete => Err(BeginError::Journal(error)),
-        // A full disk must not prevent the deletes that free it.
-        Err(error) => {
-            tracing::warn!(%error, "cannot write the audit journal: the change is recorded only when it ends");
-            Ok(Begun::Yes)
-        }
-    }
+    journal::write(node, record).await.map_err(BeginError::Journal)?;
+    Ok(Begun::InJournal)
 }
 
 /// Records the outcome of a request. That of a change or a session is committed or in the journal when this returns, unless both fail.
@@ -182,14 +173,13 @@ pub fn run(node: Arc<ApiHandle>) -> BoxFuture<'static, ()> {
         loop {
             let now = node.cluster().clock().monotonic();
             if send_batch(&node).await {
-                expired_at = Some(now).filter(|_| node.cluster().meta().get().level >= LEVEL_AUDIT);
+                expired_at = Some(now);
                 continue;
             }
             // A batch without records also reports this node's retention setting.
-            let is_due =
-                node.cluster().meta().get().level >= LEVEL_AUDIT && expired_at.is_none_or(|at| now.saturating_sub(at) >= EXPIRY_INTERVAL);
+            let is_due = expired_at.is_none_or(|at| now.saturating_sub(at) >= EXPIRY_INTERVAL);
             let expire = async {
-                if is_due && send(&node, 0, Vec::new()).await.is_ok() {
+                if is_due && send(&node, Vec::new()).await.is_ok() {
                     expired_at = Some(now);
                 }
                 tokio::time::sleep(if expired_at.is_some() { FOLDED_FOR } else { PAUSE }).await;
@@ -212,7 +202,7 @@ pub fn flush(node: &ApiHandle) -> BoxFuture<'_, ()> {
 async fn send_batch(node: &ApiHandle) -> bool {
     let recorder = node.audit();
     let Some(batch) = recorder.queue.lock().next(node.cluster().clock().monotonic()) else { return false };
-    while let Err(error) = send(node, batch.number, batch.records.clone()).await {
+    while let Err(error) = send(node, batch.records.clone()).await {
         let MetaError::Unavailable { reason } = &error else {
             tracing::error!(%error, "cannot append audit records");
             break;
@@ -227,19 +217,13 @@ async fn send_batch(node: &ApiHandle) -> bool {
     true
 }
 
-/// Proposes records in the form that the cluster's level allows.
-async fn send(node: &ApiHandle, number: u64, mut records: Vec<Record>) -> Result<(), MetaError> {
-    // The view of a node that has just started can be behind.
-    let has_put = node.cluster().meta().get().level >= LEVEL_AUDIT || newest(node.cluster()).await?.level >= LEVEL_AUDIT;
+async fn send(node: &ApiHandle, records: Vec<Record>) -> Result<(), MetaError> {
+    // The safe time lets records expire, and a node that has just started may not know it yet.
+    if !node.cluster().meta().get().is_at_floor() {
+        newest(node.cluster()).await?;
+    }
     let (store, safe_ms) = (node.cluster().store_id().0, node.cluster().meta().safe_ms(now_ms(node)));
-    let command = if has_put {
-        AuditCommand::Put { put: Put { store, safe_ms, retention_ms: node.cluster().config().audit.retention_ms(), records } }
-    } else {
-        for record in &mut records {
-            record.details = Details::default();
-        }
-        AuditCommand::Append { batch: Batch { store, start: node.cluster().started(), number, now_ms: safe_ms, records } }
-    };
+    let command = AuditCommand::Put { put: Put { store, safe_ms, retention_ms: node.cluster().config().audit.retention_ms(), records } };
     if let MetaResponse::AuditStored { dropped_changes } = propose(node.cluster(), MetaCommand::Audit { command }).await? {
         metrics::count_dropped_audit_changes(dropped_changes);
     }

@@ -21,7 +21,7 @@ use axum::http::{HeaderValue, Request};
 use axum::response::{IntoResponse, Response};
 use cluster::meta_client::propose;
 use error::SignInError;
-use meta::{LEVEL_SIGN_IN, MetaCommand, MetaResponse};
+use meta::{MetaCommand, MetaResponse};
 use model::Timestamp;
 use rand::RngExt;
 use serde_json::{Value, json};
@@ -30,7 +30,6 @@ pub(crate) async fn answer(node: &ApiHandle, endpoint: SignInEndpoint, request: 
     let (head, body) = request.into_parts();
     let answered = match endpoint {
         _ if !node.gate().is_on() => Err(SignInError::NoAccessControl),
-        _ if node.cluster().meta().get().level < LEVEL_SIGN_IN => Err(SignInError::NotUpgraded),
         SignInEndpoint::BeginSession => begin(node, &head, trail),
         SignInEndpoint::EndSession => end(node, &head).await,
         SignInEndpoint::DescribeSingleSignOn => sso::describe(node).await,

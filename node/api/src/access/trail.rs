@@ -180,7 +180,7 @@ impl Trail {
             request_id: self.id,
             who: self.who.clone(),
             source_ip: self.source_ip,
-            action: meta::actions::recorded(self.action?, node.cluster().meta().get().level),
+            action: self.action?,
             resource: self.resource.clone(),
             decision: self.decision.clone(),
             status,

@@ -2,7 +2,6 @@
 
 mod list;
 
-use super::limits_api::ensure_level;
 use super::restore_api;
 use crate::ApiHandle;
 use crate::access::Granted;
@@ -18,7 +17,7 @@ use backup::{BackupError, jobs, store};
 use cluster::meta_client::{newest, propose};
 use meta::backup::{BackupCommand, Job, JobState, Task};
 use meta::service::ServiceCommand;
-use meta::{LEVEL_BACKUP, MetaCommand, MetaResponse, MetaState};
+use meta::{MetaCommand, MetaResponse, MetaState};
 use model::time::format_time;
 use objects::ObjectError;
 use serde_json::{Value, json};
@@ -181,7 +180,6 @@ async fn change_job(node: &ApiHandle, endpoint: BackupEndpoint, params: &Params)
 }
 
 async fn resume_rules(node: &ApiHandle, id: &str) -> Result<Value, ApiError> {
-    ensure_level(node, LEVEL_BACKUP)?;
     let now_ms = node.cluster().time().now().map_err(unavailable)?;
     let command = MetaCommand::Serve { id: id.to_owned(), command: ServiceCommand::ResumeRules, token: None, now_ms };
     match propose(node.cluster(), command).await.map_err(unavailable)? {

@@ -1,6 +1,5 @@
 //! The blocked queries of a workspace. The routes need `flotilla:` actions, so the workspace's owner cannot lift a block.
 
-use super::limits_api::ensure_level;
 use crate::ApiHandle;
 use crate::amp::ControlError;
 use crate::http::error::{ApiError, ErrorType};
@@ -12,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use cluster::meta_client::{newest, propose};
 use meta::blocked::{self, BlockedQuery};
 use meta::state::WorkspaceRecord;
-use meta::{LEVEL_BLOCKED_QUERIES, MetaCommand, MetaResponse};
+use meta::{MetaCommand, MetaResponse};
 use model::limits::{CONTROL_BODY_BYTES_MAX, REQUEST_BODY_TIMEOUT};
 use serde::Deserialize;
 use serde_json::json;
@@ -35,7 +34,7 @@ pub async fn show(node: &ApiHandle, id: &str) -> Result<Response, ApiError> {
 /// Replaces the list.
 ///
 /// # Errors
-/// 400 for an invalid list; 503 without a leader of the meta group, or while some nodes have an older binary.
+/// 400 for an invalid list; 503 without a leader of the meta group.
 pub async fn put(node: &ApiHandle, id: &str, request: Request<Body>) -> Result<Response, ApiError> {
     let (head, body) = request.into_parts();
     let body = match read_body(&head.headers, body, ReadLimits { bytes: CONTROL_BODY_BYTES_MAX, time: REQUEST_BODY_TIMEOUT }).await {
@@ -49,7 +48,6 @@ pub async fn put(node: &ApiHandle, id: &str, request: Request<Body>) -> Result<R
             ApiError::bad_data(format_args!("blocked_queries[{index}]: the pattern is not a query, and regex is not set: {error}"))
         })?;
     }
-    ensure_level(node, LEVEL_BLOCKED_QUERIES)?;
     let response = propose(node.cluster(), MetaCommand::SetBlockedQueries { id: id.to_owned(), queries }).await;
     match response.map_err(|error| ApiError::new(ErrorType::Unavailable, error))? {
         MetaResponse::Workspace { workspace } => Ok(shown(&workspace)),

@@ -1,6 +1,5 @@
 //! The ceilings of the cluster and of single workspaces. Their actions are those of the cluster, so `aps:*` does not include them.
 
-use super::limits_api::ensure_level;
 use crate::ApiHandle;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
@@ -11,22 +10,20 @@ use axum::response::Response;
 use cluster::meta_client::{newest, propose};
 use cluster::propagation;
 use meta::ceilings::{CLUSTER, Ceilings};
-use meta::{LEVEL_CEILINGS, MetaCommand, MetaResponse};
+use meta::{MetaCommand, MetaResponse};
 use serde_json::{Map, Value, json};
 use std::fmt::Display;
 
 /// Shows or replaces the ceilings of workspace `id`, or those of the cluster.
 ///
 /// # Errors
-/// 400 with everything that is wrong with the body; 404 without the workspace; 503 without a leader of the meta group, or while some
-/// nodes have an older binary.
+/// 400 with everything that is wrong with the body; 404 without the workspace; 503 without a leader of the meta group.
 pub(crate) async fn answer(node: &ApiHandle, id: Option<&str>, request: Request<Body>) -> Result<Response, ApiError> {
     let (head, body) = request.into_parts();
     if head.method == Method::PUT {
         let body = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(ApiError::bad_data)?;
         let given: Map<String, Value> = user_json::parse(&body).map_err(ApiError::bad_data)?;
         let ceilings = Ceilings::read(&given, id.is_none()).map_err(|problems| ApiError::bad_data(problems.join("; ")))?;
-        ensure_level(node, LEVEL_CEILINGS)?;
         match propose(node.cluster(), MetaCommand::SetCeilings { id: id.map(str::to_owned), ceilings }).await.map_err(unavailable)? {
             MetaResponse::Done => propagation::wait(node.cluster()).await,
             MetaResponse::NotFound { id } => return Err(no_workspace(&id)),

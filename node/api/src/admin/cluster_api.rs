@@ -14,7 +14,7 @@ use axum::response::Response;
 use cluster::meta_client::propose;
 use cluster::stopping;
 use meta::state::{ChangeReason, MetaState, ReplicaRole, ScaleReason, StoreRecord};
-use meta::{LEVEL_ROOM, LEVEL_STOP_LEASE, MetaCommand, MetaResponse};
+use meta::{MetaCommand, MetaResponse};
 use model::ShardId;
 use placement::clock::{self, ConfirmError};
 use placement::keys::change::{self, KeyChangeError};
@@ -75,7 +75,7 @@ pub async fn answer(
             json!(show::workspace(&change::rewrap(node.storage(), path_text(path, "id"), arn).await.map_err(key_error)?))
         }
         ClusterEndpoint::ConfirmTime => confirm_time(node).await?,
-        ClusterEndpoint::TakeStopLease => take_stop_lease(node, &meta).await?,
+        ClusterEndpoint::TakeStopLease => take_stop_lease(node).await?,
         ClusterEndpoint::WaitToStop => {
             node.cluster().note_waiting_to_stop();
             Value::Null
@@ -101,7 +101,7 @@ pub async fn answer(
             })?
         }
         ClusterEndpoint::CancelOperator => {
-            let rest_until_ms = node.cluster().time().now().ok().filter(|_| meta.level >= LEVEL_ROOM).map(|now_ms| now_ms + REST_MS);
+            let rest_until_ms = node.cluster().time().now().ok().map(|now_ms| now_ms + REST_MS);
             let shard = number(path_text(path, "shard"))?;
             let answer = propose(node.cluster(), MetaCommand::CancelChange { shard, rest_until_ms }).await;
             told(match answer.map_err(|e| ApiError::new(ErrorType::Unavailable, e))? {
@@ -185,10 +185,7 @@ async fn ask(node: &ApiHandle, command: MetaCommand) -> Result<Value, ApiError> 
     told(propose(node.cluster(), command).await.map_err(|e| ApiError::new(ErrorType::Unavailable, e))?)
 }
 
-async fn take_stop_lease(node: &ApiHandle, meta: &MetaState) -> Result<Value, ApiError> {
-    if meta.level < LEVEL_STOP_LEASE {
-        return Err(ApiError::bad_data("this operation is available once every node is upgraded"));
-    }
+async fn take_stop_lease(node: &ApiHandle) -> Result<Value, ApiError> {
     let now_ms = node.cluster().time().now().map_err(|e| ApiError::new(ErrorType::Unavailable, e))?;
     told(stopping::take_lease(node.cluster(), now_ms).await.map_err(|e| ApiError::new(ErrorType::Unavailable, e))?)
 }

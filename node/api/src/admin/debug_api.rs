@@ -106,7 +106,6 @@ async fn fetch(node: &ApiHandle, endpoint: DebugEndpoint, query: String) -> Resu
     // Unlike other calls, this one also waits for an impaired node, whose profile matters most.
     let reply = match tokio::time::timeout(timeout, call).await.map_err(|_| unreachable("timed out"))? {
         Ok(reply) => reply.into_inner(),
-        Err(status) if status.code() == tonic::Code::Unimplemented => return Err(DebugError::OlderNode { node: store }),
         Err(status) => return Err(unreachable(status.message())),
     };
     match u16::try_from(reply.status).ok().and_then(|code| StatusCode::from_u16(code).ok()).unwrap_or(StatusCode::BAD_GATEWAY) {

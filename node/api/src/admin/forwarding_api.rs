@@ -1,6 +1,5 @@
 //! `forwarding` of a workspace: its remote write destinations and their progress.
 
-use super::limits_api::ensure_level;
 use super::rule_lists::{replace, success};
 use crate::ApiHandle;
 use crate::access::{Granted, Refusal};
@@ -17,7 +16,6 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use cluster::meta_client::newest;
 use forward::status::gather;
-use meta::LEVEL_FORWARDING;
 use meta::forwarding::{Command, DOCUMENT_ID, Origin};
 use meta::otlp::Delta;
 use meta::service::ServiceCommand;
@@ -70,13 +68,12 @@ pub(crate) async fn answer(
             let has_deltas = workspace.service.otlp.delta == Delta::Counter;
             let (names, notes) = node.cluster().compute(move || parse(&body, has_deltas)).await.map_err(unavailable)??;
             warnings.extend(notes);
-            put(names, Some(sealed), granted.author(node))
+            put(names, Some(sealed), granted.author())
         }
         E::DeleteDestinations => put(Vec::new(), None, None),
         E::SeekDestination => Command::Seek { name, from_ms: seek_time(&Params::new(head.uri.query().unwrap_or(""), None)?, now()?)? },
         E::PauseDestination | E::ResumeDestination => Command::SetPaused { name, is_paused: endpoint == E::PauseDestination },
     };
-    ensure_level(node, LEVEL_FORWARDING)?;
     warnings.extend(abandoned(node, workspace, &command).await);
     let changed = replace(node, &id, None, ServiceCommand::Forward { command: Box::new(command) }, now()?).await?;
     Ok(success(json!({"destinations": Vec::from_iter(changed.service.forwarding.destinations.keys())}), warnings))

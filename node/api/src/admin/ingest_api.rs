@@ -5,7 +5,6 @@
 mod parse;
 mod status;
 
-use super::limits_api::ensure_level;
 use super::rule_lists;
 use crate::ApiHandle;
 use crate::access::{Granted, condition};
@@ -28,12 +27,11 @@ use meta::conditional::Part;
 use meta::ingest::IngestRecord;
 use meta::service::ServiceCommand;
 use meta::state::WorkspaceRecord;
-use meta::{LEVEL_COST_PLANS, LEVEL_LONG_PATTERNS, LEVEL_QUOTAS, LEVEL_WRITE_RULES_V2, LEVEL_WRITE_RULES_V5};
 use model::Labels;
 use query::CancelOnDrop;
 use query::admit::Reads;
 use relabel::Relabel;
-use relabel::compile::{are_long, check_lengths};
+use relabel::compile::check_lengths;
 use serde_json::json;
 use std::fmt;
 use storage::read::fragment_service::{Found, ReadKind, ReadSpec};
@@ -62,7 +60,7 @@ pub async fn answer(
     let missing = || ApiError::new(ErrorType::NotFound, format!("there is no workspace {id}"));
     if endpoint == IngestRulesEndpoint::GetIngestRules {
         let meta = newest(node.cluster()).await.map_err(unavailable)?;
-        return Ok(shown(node, &meta.workspaces.get(id).ok_or_else(missing)?.service.ingest, None));
+        return Ok(shown(&meta.workspaces.get(id).ok_or_else(missing)?.service.ingest, None));
     }
     if endpoint == IngestRulesEndpoint::GetIngestStatus {
         return Box::pin(status::show(node, id)).await;
@@ -75,7 +73,6 @@ pub async fn answer(
     check_lengths(&written, node.cluster().config().query.lengths.regex_bytes).map_err(ApiError::bad_data)?;
     // Patterns may take a while.
     let relabel = node.cluster().compute(move || Relabel::new(&written)).await.map_err(unavailable)?.map_err(ApiError::bad_data)?;
-    ensure_level(node, LEVEL_QUOTAS)?;
     if endpoint == IngestRulesEndpoint::TryIngestRules {
         let workspace = node.cluster().meta().workspace(id).ok_or_else(missing)?;
         let has_readers = match params.get("readers") {
@@ -90,31 +87,19 @@ pub async fn answer(
         }
         return Ok(rule_lists::success(json!(tried), warning));
     }
-    if rules.ha_failover_timeout.is_some() {
-        ensure_level(node, LEVEL_WRITE_RULES_V2)?;
-    }
-    if rules.ha_keep_unmatched {
-        ensure_level(node, LEVEL_WRITE_RULES_V5)?;
-    }
-    if are_long(&rules.write_relabel_configs) {
-        ensure_level(node, LEVEL_LONG_PATTERNS)?;
-    }
     let now_ms = node.cluster().time().now().map_err(unavailable)?;
     let expectation = condition::expect(node, granted, etag::precondition(&head.headers), Part::IngestRules(id.to_owned()));
     let meta = newest(node.cluster()).await.map_err(unavailable)?;
     let stored = &meta.workspaces.get(id).ok_or_else(missing)?.service.ingest;
     rules.index_generated(stored, now_ms).map_err(ApiError::bad_data)?;
-    if !rules.cost_plan.is_empty() {
-        ensure_level(node, LEVEL_COST_PLANS)?;
-    }
     let undone =
         rule_lists::undo_warning(expectation.as_ref(), stored.cost_plan.keys().filter(|name| !rules.cost_plan.contains_key(*name)).count());
     let workspace = rule_lists::replace(node, id, expectation, ServiceCommand::PutIngestRules { rules }, now_ms).await?;
-    Ok(shown(node, &workspace.service.ingest, warning.into_iter().chain(undone)))
+    Ok(shown(&workspace.service.ingest, warning.into_iter().chain(undone)))
 }
 
-fn shown(node: &ApiHandle, rules: &IngestRecord, warnings: impl IntoIterator<Item = String>) -> Response {
-    rule_lists::tagged(node, rule_lists::success(json!(rules), warnings), rules.version())
+fn shown(rules: &IngestRecord, warnings: impl IntoIterator<Item = String>) -> Response {
+    etag::tagged(rule_lists::success(json!(rules), warnings), rules.version())
 }
 
 fn unavailable(reason: impl fmt::Display) -> ApiError {

@@ -16,7 +16,7 @@ use meta::conditional::Part;
 use meta::quotas::Quotas;
 use meta::service::LabelSetLimit;
 use meta::state::WorkspaceRecord;
-use meta::{LEVEL_USAGE, MetaCommand, MetaResponse};
+use meta::{MetaCommand, MetaResponse};
 use model::limits::{CONTROL_BODY_BYTES_MAX, REQUEST_BODY_TIMEOUT};
 use serde_json::{Map, Value, json};
 use std::fmt::Display;
@@ -29,14 +29,14 @@ use std::sync::Arc;
 pub async fn show(node: &ApiHandle, id: &str) -> Result<Response, ApiError> {
     let meta = newest(node.cluster()).await.map_err(unavailable)?;
     let response = meta.workspaces.get(id).map_or_else(|| ControlError::no_workspace(id).into_response(), shown);
-    Ok(condition::tagged(response, condition::version(&meta, &Part::Quotas(id.to_owned()))))
+    Ok(condition::tagged(response, meta.version_of(&Part::Quotas(id.to_owned()))))
 }
 
 /// Replaces all limits of a workspace by the JSON object in the body: one that it does not name is none from then on.
 ///
 /// # Errors
 /// 400 with everything that is wrong with the body or exceeds a ceiling; 412 if its precondition does not hold;
-/// 503 without a leader of the meta group, or while some nodes have an older binary.
+/// 503 without a leader of the meta group.
 pub async fn put(node: &ApiHandle, id: &str, granted: &Granted, request: Request<Body>) -> Result<Response, ApiError> {
     let (head, body) = request.into_parts();
     let limits = ReadLimits { bytes: CONTROL_BODY_BYTES_MAX, time: REQUEST_BODY_TIMEOUT };
@@ -46,7 +46,6 @@ pub async fn put(node: &ApiHandle, id: &str, granted: &Granted, request: Request
     };
     let given: Map<String, Value> = crate::http::user_json::parse(&body).map_err(ApiError::bad_data)?;
     let quotas = Quotas::read(&given).map_err(|problems| ApiError::bad_data(problems.join("; ")))?;
-    ensure_level(node, quotas.level())?;
     let expectation = condition::expect(node, granted, etag::precondition(&head.headers), Part::Quotas(id.to_owned()));
     match condition::propose(node, expectation, MetaCommand::SetQuotas { id: id.to_owned(), quotas }).await.map_err(unavailable)? {
         MetaResponse::PreconditionFailed { reason } => Err(ApiError::new(ErrorType::PreconditionFailed, reason)),
@@ -60,9 +59,8 @@ pub async fn put(node: &ApiHandle, id: &str, granted: &Granted, request: Request
 /// What a workspace took since it was created, and holds now, with everything that was acknowledged before.
 ///
 /// # Errors
-/// 503 if a shard or the meta group does not answer, or while some nodes have an older binary.
+/// 503 if a shard or the meta group does not answer.
 pub async fn usage(node: &Arc<ApiHandle>, id: &str) -> Result<Response, ApiError> {
-    ensure_level(node, LEVEL_USAGE)?;
     let usage = match usage::of(node.limits(), id).await {
         Ok(usage) => usage,
         Err(UsageError::NoWorkspace(id)) => return Ok(ControlError::no_workspace(&id).into_response()),
@@ -85,17 +83,6 @@ pub async fn usage(node: &Arc<ApiHandle>, id: &str) -> Result<Response, ApiError
         label_sets: sets.iter().zip(&label_sets).map(of_set).collect(),
     };
     Ok(respond::json(json!({"status": "success", "data": data}).to_string().into_bytes()))
-}
-
-/// Refuses what some nodes of the cluster cannot do yet.
-///
-/// # Errors
-/// 503 while the cluster's level is lower than `level`.
-pub(crate) fn ensure_level(node: &ApiHandle, level: u32) -> Result<(), ApiError> {
-    if node.cluster().meta().get().level < level {
-        return Err(unavailable("this operation is available once every node is upgraded"));
-    }
-    Ok(())
 }
 
 fn shown(workspace: &WorkspaceRecord) -> Response {

@@ -86,7 +86,7 @@ fn failed(what: &str, error: Error) -> ApiError {
         Error::Refused(Refusal::Changed) => ErrorType::PreconditionFailed,
         Error::Refused(_) => ErrorType::BadData,
         Error::Call(CallError::NoWorkspace { .. }) => ErrorType::NotFound,
-        Error::OldBinaries | Error::Call(_) => ErrorType::Unavailable,
+        Error::Call(_) => ErrorType::Unavailable,
     };
     ApiError::new(error_type, format_args!("{what}: {error}"))
 }

@@ -1,6 +1,5 @@
 //! The options of a restore, and the gaps that restores leave.
 
-use super::limits_api::ensure_level;
 use crate::ApiHandle;
 use crate::amp::input;
 use crate::http::error::{ApiError, ErrorType};
@@ -13,7 +12,7 @@ use meta::backup::{Job, Restore, Task};
 use meta::gap::Gap;
 use meta::retention::{DAY_MS, RETENTION_DAYS_MAX};
 use meta::service::ServiceCommand;
-use meta::{LEVEL_GAPS, MetaCommand, MetaResponse, MetaState};
+use meta::{MetaCommand, MetaResponse, MetaState};
 use model::time::format_time;
 use serde_json::{Value, json};
 
@@ -31,15 +30,9 @@ pub(super) fn parameters(node: &ApiHandle, workspace: Option<String>, params: &P
     if retention_ms.is_some_and(|ms| ms % DAY_MS != 0 || !(1..=RETENTION_DAYS_MAX).contains(&(ms / DAY_MS))) {
         return Err(ApiError::invalid_parameter("retention", format_args!("expected whole days from 1d to {RETENTION_DAYS_MAX}d")));
     }
-    if retention_ms.is_some() || skips_expired {
-        ensure_level(node, LEVEL_GAPS)?;
-    }
     let disables_credentials = params.flag("disableCredentials")?;
-    if disables_credentials {
-        if workspace.is_some() {
-            return Err(ApiError::invalid_parameter("disableCredentials", "the restore of one workspace brings back no credentials"));
-        }
-        ensure_level(node, meta::LEVEL_DISABLED_CREDENTIALS)?;
+    if disables_credentials && workspace.is_some() {
+        return Err(ApiError::invalid_parameter("disableCredentials", "the restore of one workspace brings back no credentials"));
     }
     let rename = alias.map(|alias| (format!("ws-{}", uuid::Uuid::new_v4()), alias));
     let (shards, skips_damaged) = (node.cluster().config().cluster.initial_shards, params.flag("skipDamaged")?);
@@ -58,7 +51,6 @@ pub(super) fn parameters(node: &ApiHandle, workspace: Option<String>, params: &P
 
 /// Stops reporting the gaps of a workspace, and returns them.
 pub(super) async fn accept_gaps(node: &ApiHandle, id: &str) -> Result<Value, ApiError> {
-    ensure_level(node, LEVEL_GAPS)?;
     let unavailable = |reason: String| ApiError::new(ErrorType::Unavailable, reason);
     let not_found = || ApiError::from(BackupError::NotFound { what: format!("workspace {id}") });
     let meta = newest(node.cluster()).await.map_err(|error| unavailable(error.to_string()))?;

@@ -1,6 +1,5 @@
 //! `retention-rules` of a workspace: shows, replaces and tries the rules that keep some series for a shorter time.
 
-use super::limits_api::ensure_level;
 use super::rule_lists;
 use crate::ApiHandle;
 use crate::access::{Granted, condition};
@@ -20,7 +19,6 @@ use meta::cost_plan::{PlannedMetrics, names_of};
 use meta::retention::{self, DAY_MS, RULES_MAX, RetentionRecord, RetentionRule, SELECTOR_BYTES_MAX, StoredMatcher};
 use meta::service::ServiceCommand;
 use meta::state::WorkspaceRecord;
-use meta::{LEVEL_COST_PLANS, LEVEL_IMPORT};
 use model::labels::METRIC_NAME;
 use model::time::{format_duration, format_time};
 use model::{MatchOp, Matcher};
@@ -76,16 +74,12 @@ pub async fn answer(
     let meta = newest(node.cluster()).await.map_err(unavailable)?;
     let workspace = meta.workspaces.get(id).ok_or_else(missing)?;
     if endpoint == RetentionEndpoint::Get {
-        return Ok(shown(node, &workspace.service.retention_rules, None));
+        return Ok(shown(&workspace.service.retention_rules, None));
     }
     let rules = parse(node, workspace, user_json::parse(&body).map_err(ApiError::bad_data)?).await?;
     let now_ms = node.cluster().time().now().map_err(unavailable)?;
     if endpoint == RetentionEndpoint::DryRun {
         return Ok(rule_lists::success(json!({"rules": dry_run(node, workspace, &rules, now_ms).await?}), None));
-    }
-    ensure_level(node, LEVEL_IMPORT)?;
-    if rules.iter().any(|rule| !rule.cost_plan.is_empty()) {
-        ensure_level(node, LEVEL_COST_PLANS)?;
     }
     let expectation = condition::expect(node, granted, etag::precondition(&head.headers), Part::RetentionRules(id.to_owned()));
     let removed = workspace.service.retention_rules.iter().filter(|stored| rules.iter().all(|rule| rule.matchers != stored.rule.matchers));
@@ -93,7 +87,7 @@ pub async fn answer(
     let undone =
         rule_lists::undo_warning(expectation.as_ref(), removed.flat_map(|stored| stored.rule.cost_plan.keys()).filter(is_undone).count());
     let workspace = rule_lists::replace(node, id, expectation, ServiceCommand::PutRetentionRules { rules }, now_ms).await?;
-    Ok(shown(node, &workspace.service.retention_rules, undone))
+    Ok(shown(&workspace.service.retention_rules, undone))
 }
 
 async fn parse(node: &ApiHandle, workspace: &WorkspaceRecord, written: Written) -> Result<Vec<RetentionRule>, ApiError> {
@@ -175,7 +169,7 @@ fn cold_note(node: &ApiHandle, id: &str, days: u32) -> Option<String> {
     })
 }
 
-fn shown(node: &ApiHandle, records: &[RetentionRecord], warning: Option<String>) -> Response {
+fn shown(records: &[RetentionRecord], warning: Option<String>) -> Response {
     let show = |RetentionRecord { rule, deleted_before_ms, .. }: &RetentionRecord| answers::RetentionRule {
         selector: rule.selector.clone(),
         days: rule.days,
@@ -184,7 +178,7 @@ fn shown(node: &ApiHandle, records: &[RetentionRecord], warning: Option<String>)
         cost_plan: rule.not_before_ms().map(|_| json!(rule.cost_plan)),
     };
     let data = json!({"rules": records.iter().map(show).collect::<Vec<_>>()});
-    rule_lists::tagged(node, rule_lists::success(data, warning), retention::version(records))
+    etag::tagged(rule_lists::success(data, warning), retention::version(records))
 }
 
 fn unavailable(reason: impl Display) -> ApiError {

@@ -7,10 +7,9 @@ use crate::http::respond;
 use axum::response::Response;
 use cluster::propagation;
 use meta::conditional::Expectation;
-use meta::precondition::Version;
 use meta::service::ServiceCommand;
 use meta::state::WorkspaceRecord;
-use meta::{LEVEL_CONDITIONAL, MetaCommand, MetaResponse};
+use meta::{MetaCommand, MetaResponse};
 use serde_json::{Value, json};
 
 /// Proposes a change of the workspace `id`, and returns the workspace once all nodes know it.
@@ -32,11 +31,6 @@ pub(super) async fn replace(
         MetaResponse::Full { reason, .. } | MetaResponse::Conflict { reason, .. } => Err(ApiError::bad_data(reason)),
         other => Err(ApiError::new(ErrorType::Unavailable, format!("unexpected response: {other}"))),
     }
-}
-
-/// Sets the `ETag` header, if the cluster accepts it in `If-Match`.
-pub(super) fn tagged(node: &ApiHandle, response: Response, version: Version) -> Response {
-    condition::tagged(response, (node.cluster().meta().get().level >= LEVEL_CONDITIONAL).then_some(version))
 }
 
 /// Warns a client that removes the generated rules of so many `metrics`, and may never have read them.

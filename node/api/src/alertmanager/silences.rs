@@ -3,9 +3,8 @@
 use super::error::Error;
 use super::input;
 use crate::ApiHandle;
-use crate::access::condition;
 use crate::http::params::Params;
-use crate::http::{respond, user_json};
+use crate::http::{etag, respond, user_json};
 use crate::prometheus::listing::{self, ChargedBody};
 use alerting::alertmanager::matchers::{MatcherSpec, compile};
 use alerting::alertmanager::silence::{Silence, SilenceError, SilenceState};
@@ -13,7 +12,6 @@ use alerting::alertmanager::view::Page;
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
-use meta::LEVEL_CONDITIONAL;
 use meta::precondition::{Precondition, Version};
 use model::Timestamp;
 use model::time::format_time;
@@ -159,8 +157,7 @@ fn silence_id(text: &str) -> Result<String, Error> {
 pub(super) async fn get(node: &ApiHandle, workspace: &str, id: &str) -> Result<Response, Error> {
     let (page, now_ms) = read(node, workspace, Query::Silence(silence_id(id)?)).await?;
     let (id, silence) = page.items.first().ok_or(SilenceError::NotFound)?;
-    let version = (node.cluster().meta().get().level >= LEVEL_CONDITIONAL).then(|| Version(silence.version()));
-    Ok(condition::tagged(respond::json(render(id, silence, silence.state(now_ms)).to_string().into_bytes()), version))
+    Ok(etag::tagged(respond::json(render(id, silence, silence.state(now_ms)).to_string().into_bytes()), Version(silence.version())))
 }
 
 /// `DELETE silence/{id}`, which expires it.

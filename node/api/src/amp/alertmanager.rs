@@ -79,15 +79,7 @@ async fn parse_new(node: &ApiHandle, bytes: Bytes) -> Result<Result<Definition, 
         .compute(move || Definition::parse_new(&bytes))
         .await
         .map_err(|error| ControlError::Unavailable(error.to_string()))?;
-    Ok(parsed.and_then(|definition| check_level(node, definition)).and_then(|definition| super::proxy_url::check(node, definition)))
-}
-
-/// Returns the definition if every node can run its integrations.
-fn check_level(node: &ApiHandle, mut definition: Definition) -> Result<Definition, DefinitionError> {
-    match definition.refusal_until_upgrade.take() {
-        Some(refusal) if node.cluster().meta().get().level < meta::LEVEL_MORE_RECEIVERS => Err(refusal.into()),
-        _ => Ok(definition),
-    }
+    Ok(parsed.and_then(|definition| super::proxy_url::check(node, definition)))
 }
 
 /// Returns why integrations of a valid definition cannot deliver anything. No reason quotes a secret.
@@ -111,7 +103,7 @@ fn in_effect(faults: &[String]) -> Value {
 /// conditional change cannot store it in place of the real one.
 pub(crate) async fn stored(node: &ApiHandle, id: &str, hides_secrets: bool) -> Result<(Fetched, Option<Version>), ControlError> {
     let (meta, workspace) = described(node, id).await?;
-    let version = condition::version(&meta, &Part::Alertmanager(id.to_owned()));
+    let version = meta.version_of(&Part::Alertmanager(id.to_owned()));
     let version = version.map(|version| if hides_secrets { Version(!version.0) } else { version });
     let stored = workspace.service.alert_manager.ok_or_else(|| ControlError::NotFound { id: id.to_owned(), kind: KIND })?;
     Ok((contents::fetch(node.cluster(), &stored).await.map_err(|error| ControlError::Unavailable(error.to_string()))?, version))

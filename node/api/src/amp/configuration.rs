@@ -13,7 +13,6 @@ use meta::conditional::Part;
 use meta::retention::{DAY_MS, RETENTION_DAYS_MAX};
 use meta::service::{LabelSetLimit, ServiceCommand};
 use meta::state::WorkspaceRecord;
-use meta::{LEVEL_COLD, LEVEL_WRITE_RULES_V2};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -67,7 +66,7 @@ struct LabelSetLimits {
 pub(super) async fn describe(node: &ApiHandle, input: &Input) -> Result<Response, ControlError> {
     let (meta, workspace) = described(node, input.workspace()).await?;
     let response = respond::json(json!({"workspaceConfiguration": description(&workspace)}).to_string().into_bytes());
-    Ok(condition::tagged(response, condition::version(&meta, &Part::Configuration(workspace.id))))
+    Ok(condition::tagged(response, meta.version_of(&Part::Configuration(workspace.id))))
 }
 
 /// `PATCH /workspaces/{id}/configuration`: what is absent stays.
@@ -96,9 +95,6 @@ async fn check_late_window(node: &ApiHandle, id: &str, late_window_ms: i64, rete
         let range = format!("{} to {}, the retention period", LATE_WINDOW_MS_MIN / 1000, retention_ms / 1000);
         return Err(ControlError::field("lateWindowInSeconds", &range));
     }
-    if node.cluster().meta().get().level < LEVEL_WRITE_RULES_V2 {
-        return Err(ControlError::Unavailable("the late window can be changed once all nodes are upgraded".to_owned()));
-    }
     Ok(())
 }
 
@@ -116,7 +112,7 @@ async fn check_cold_after(
     if given.is_none() && late_ms.is_none() && out_of_order_ms.is_none() {
         return Ok(None);
     }
-    let (meta, workspace) = described(node, id).await?;
+    let (_, workspace) = described(node, id).await?;
     let days = given.map_or(workspace.service.cold_after_days.map(i64::from), |ColdAfter(days)| days);
     if days.is_some_and(|days| !(0..=RETENTION_DAYS_MAX).contains(&days)) {
         return Err(ControlError::field(FIELD, "0 to 36500, or null for the default"));
@@ -132,9 +128,6 @@ async fn check_cold_after(
     }
     if days.is_some_and(|days| days > 0) && node.cluster().config().cold.store.location.is_none() {
         return Err(ControlError::field(FIELD, "the cluster has no cold store (--cold.url)"));
-    }
-    if meta.level < LEVEL_COLD {
-        return Err(ControlError::Unavailable(format!("{FIELD} can be set once all nodes are upgraded")));
     }
     Ok(Some(ServiceCommand::SetColdAfter { days: days.and_then(|days| u32::try_from(days).ok()) }))
 }

@@ -46,16 +46,16 @@ async fn set_namespace(
     body: Body,
     is_new: bool,
 ) -> Result<Response, ControlError> {
-    check_name(name, node.cluster().meta().get().level)?;
+    check_name(name)?;
     check_tags(&body.tags)?;
     let (id, kind) = (input.workspace(), ResourceType::RuleGroupsNamespace);
     let file = rules::check(node, id, name, &body.data).await?;
-    if let Err(rejection) = sources::admit(node, granted, id, &file.groups).await {
+    if let Err(rejection) = sources::admit(node, granted, &file.groups).await {
         return rejection.into_result();
     }
     let command = ServiceCommand::PutDefinition { namespace: Some(name.to_owned()), data: body.data, is_new, tags: body.tags };
     let read = vec![(name.to_owned(), sources::of(&file.groups))];
-    let command = sources::Editor::new(node, granted, &file.groups).sign(node, command, name, read);
+    let command = sources::Editor::new(granted, &file.groups).sign(command, name, read);
     let expectation = input.expect(node, granted, Part::Namespace(id.to_owned(), name.to_owned()));
     let workspace = change_if(node, id, command, body.client_token, kind, name, expectation).await?;
     let tags = workspace.service.rules.get(name).map(|definition| definition.tags.clone()).unwrap_or_default();
@@ -72,7 +72,7 @@ pub(super) async fn describe_namespace(node: &ApiHandle, input: &Input) -> Resul
     let mut body = namespace_summary(node, id, name, definition);
     body["status"] = rules::status(node, id, name, definition).await?;
     body["data"] = json!(contents::fetch(node.cluster(), definition).await.map_err(rules::unavailable)?.data);
-    let version = condition::version(&meta, &Part::Namespace(id.to_owned(), name.to_owned()));
+    let version = meta.version_of(&Part::Namespace(id.to_owned(), name.to_owned()));
     Ok(condition::tagged(respond::json(json!({"ruleGroupsNamespace": body}).to_string().into_bytes()), version))
 }
 
@@ -115,14 +115,12 @@ mod tests {
 
     #[test]
     fn a_namespace_has_a_name_that_its_arn_tells() {
-        for (name, is_old) in
-            [("a", true), ("rules \u{e9}", true), (&"\u{1f600}".repeat(128), true), ("a/b", false), (&"x".repeat(512), false)]
-        {
-            assert_eq!((check_name(name, 9), check_name(name, 8).is_ok()), (Ok(()), is_old));
+        for name in ["a", "rules \u{e9}", &"\u{1f600}".repeat(128), "a/b", &"x".repeat(512)] {
+            assert_eq!(check_name(name), Ok(()));
             assert!(Home::default().rule_groups_namespace("ws-1", name).resource.ends_with(name));
         }
         for name in ["", "a\nb", "\u{7f}", &"x".repeat(513)] {
-            assert!(check_name(name, 9).is_err(), "{name:?}");
+            assert!(check_name(name).is_err(), "{name:?}");
         }
     }
 }

@@ -20,7 +20,7 @@ use meta::conditional::{Expectation, Part};
 use meta::precondition::Precondition;
 use meta::service::{ServiceCommand, TAGS_MAX};
 use meta::state::{MetaState, WorkspaceRecord};
-use meta::{LEVEL_SERVICE, MetaCommand, MetaResponse};
+use meta::{MetaCommand, MetaResponse};
 use model::limits::{CONTROL_BODY_BYTES_MAX, REQUEST_BODY_TIMEOUT};
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, HashMap};
@@ -130,9 +130,6 @@ pub(super) async fn change_if(
     expectation: Option<Expectation>,
 ) -> Result<WorkspaceRecord, ControlError> {
     check_token(token.as_deref())?;
-    if node.cluster().meta().get().level < LEVEL_SERVICE {
-        return Err(ControlError::Unavailable("this operation is available once every node is upgraded".to_owned()));
-    }
     // A command whose outcome is unknown is repeated, and must not be refused then because it has been done.
     let token = format!("{}/{}/{}", kind.name(), verb(&command), token.unwrap_or_else(random_hex));
     let now_ms = node.cluster().time().now().map_err(|e| ControlError::Unavailable(e.to_string()))?;

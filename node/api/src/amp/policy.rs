@@ -29,10 +29,9 @@ pub(super) async fn put(node: &ApiHandle, input: &Input) -> Result<Response, Con
     if body.policy_document.len() > DOCUMENT_BYTES_MAX {
         return Err(ControlError::field("policyDocument", "longer than 20 KiB"));
     }
-    let document = PolicyDocument::parse(PolicyKind::Resource, &body.policy_document)
-        .and_then(|document| document.policy().check_workspace(&node.gate().home().workspace(id)).map(|()| document))
+    PolicyDocument::parse(PolicyKind::Resource, &body.policy_document)
+        .and_then(|document| document.policy().check_workspace(&node.gate().home().workspace(id)))
         .map_err(|error| ControlError::field("policyDocument", &error.to_string()))?;
-    crate::access::admin::check_level(node.cluster().meta().get().level, &document).map_err(ControlError::Unavailable)?;
     let command = ServiceCommand::PutPolicy { document: body.policy_document, expected: body.revision_id };
     let workspace = change(node, id, command, body.client_token, ResourceType::ResourcePolicy, id).await?;
     let revision = workspace.service.policy.map(|policy| policy.revision);

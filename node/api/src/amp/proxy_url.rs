@@ -2,7 +2,7 @@
 
 use crate::ApiHandle;
 use alerting::alertmanager::definition::{Definition, DefinitionError};
-use alerting::receivers::{Refusal, Refused};
+use alerting::receivers::Refused;
 use base::config::ProxyConfig;
 
 /// Returns the definition if each `proxy_url` has the host and port of the node's proxy. Credentials are not compared, so that a workspace
@@ -13,10 +13,6 @@ pub(super) fn check(node: &ApiHandle, definition: Definition) -> Result<Definiti
     for refusal in &definition.proxies {
         if !matches!(&refusal.setting, Refused::Proxy { url } if is_own(url.expose())) {
             return Err(refusal.clone().into());
-        }
-        if node.cluster().meta().get().level < meta::LEVEL_PROXY_URL {
-            let setting = Refused::Setting { key: "proxy_url".to_owned(), reason: "not all nodes are upgraded yet" };
-            return Err(Refusal { line: refusal.line, setting }.into());
         }
     }
     Ok(definition)

@@ -10,9 +10,9 @@ use rule_definitions::upload::{self, UploadError};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Refuses names that ARNs cannot hold in a cluster of the feature level `level`.
-pub(crate) fn check_name(name: &str, level: u32) -> Result<(), ControlError> {
-    upload::check_name(name, level).map_err(|error| refusal(name, &error))
+/// Refuses names that ARNs cannot hold.
+pub(crate) fn check_name(name: &str) -> Result<(), ControlError> {
+    upload::check_name(name).map_err(|error| refusal(name, &error))
 }
 
 /// Validates a rule file, given in base64, and returns it.
@@ -41,7 +41,7 @@ fn refusal(name: &str, error: &UploadError) -> ControlError {
         UploadError::Name => ControlError::field("name", &message),
         UploadError::Size { .. } | UploadError::Invalid(_) => ControlError::field("data", &message),
         UploadError::Quota { .. } => ControlError::Quota { id: name.to_owned(), kind: ResourceType::RuleGroupsNamespace, message },
-        UploadError::NameNeedsUpgrade | UploadError::Unavailable(_) => ControlError::Unavailable(message),
+        UploadError::Unavailable(_) => ControlError::Unavailable(message),
     }
 }
 

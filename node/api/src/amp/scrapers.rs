@@ -21,7 +21,7 @@ use cluster::identity::random_hex;
 use cluster::meta_client::{newest, propose};
 use meta::scraper::{Scraper, ScraperCommand, SealedConfiguration};
 use meta::state::WorkspaceRecord;
-use meta::{LEVEL_SCRAPERS, MetaCommand, MetaResponse};
+use meta::{MetaCommand, MetaResponse};
 use request::Body;
 use scrape_config::config::{Author, Config};
 use scraper::scrapers::stored::{Reader, ScraperError, check_discovery};
@@ -98,7 +98,7 @@ pub(super) async fn delete(node: &ApiHandle, input: &Input) -> Result<Response, 
     Ok(respond::json_with(StatusCode::ACCEPTED, body.to_string().into_bytes()))
 }
 
-/// Pauses a scraper until someone who may use its source updates it. The cluster must have [`meta::LEVEL_GRANTS`].
+/// Pauses a scraper until someone who may use its source updates it.
 pub(crate) async fn pause(node: &ApiHandle, id: &str) -> Result<(), ControlError> {
     change(node, id, ScraperCommand::Pause, token("pause", None, &id)?).await.map(drop)
 }
@@ -144,9 +144,6 @@ async fn check_and_seal(
     bytes: Vec<u8>,
 ) -> Result<SealedConfiguration, ControlError> {
     let meta = newest(node.cluster()).await?;
-    if meta.level < LEVEL_SCRAPERS {
-        return Err(unavailable("this operation is available once every node is upgraded"));
-    }
     let workspace = meta.workspaces.get(destination).ok_or_else(|| ControlError::no_workspace(destination))?;
     let source = node.scraper().files().sources().get(source).cloned().ok_or_else(|| ScraperError::NoSource { name: source.to_owned() });
     let source = source.map_err(invalid)?;
@@ -164,7 +161,7 @@ async fn check_and_seal(
         workspace: workspace.id.clone(),
         placement_key: workspace.placement_key,
         scrapers_max: node.cluster().config().scrape.scrapers_max,
-        author: granted.author(node),
+        author: granted.author(),
     })
 }
 
@@ -183,10 +180,6 @@ struct Changed {
 }
 
 async fn change(node: &ApiHandle, id: &str, command: ScraperCommand, token: (String, u64)) -> Result<Changed, ControlError> {
-    // An older node cannot decode the command.
-    if node.cluster().meta().get().level < LEVEL_SCRAPERS && newest(node.cluster()).await?.level < LEVEL_SCRAPERS {
-        return Err(no_scraper(id));
-    }
     let now_ms = node.cluster().time().now().map_err(unavailable)?;
     match propose(node.cluster(), MetaCommand::Scraper { id: id.to_owned(), command, token, now_ms }).await? {
         MetaResponse::Scraper { id, tags } => Ok(Changed { id, tags }),

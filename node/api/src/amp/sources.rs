@@ -1,15 +1,13 @@
 //! Admits the fields that Mimir adds to rule groups. Every route that stores a group calls [`admit`].
 
 use super::ControlError;
-use super::rules::unavailable;
 use crate::ApiHandle;
 use crate::access::{Granted, Refusal};
 use alerting::rules::RuleGroup;
 use axum::response::{IntoResponse, Response};
-use cluster::meta_client::{newest, propose};
+use cluster::meta_client::newest;
 use meta::grants::{Author, ChangedAuthors, GroupAuthor};
 use meta::service::ServiceCommand;
-use meta::{LEVEL_GRANTS, LEVEL_MIMIR_RULES, MetaCommand, MetaResponse};
 use model::limits::WORKSPACES_PER_QUERY_MAX;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,13 +60,13 @@ pub(crate) struct Editor {
 
 impl Editor {
     /// Describes a caller whose `groups` have passed [`admit`].
-    pub(crate) fn new(node: &ApiHandle, granted: &Granted, groups: &[RuleGroup]) -> Self {
-        Self { author: granted.author(node), admitted: of(groups) }
+    pub(crate) fn new(granted: &Granted, groups: &[RuleGroup]) -> Self {
+        Self { author: granted.author(), admitted: of(groups) }
     }
 
     /// Adds the grants to a command. `sources` has the sources of each namespace after the command. The admitted groups are in the
     /// namespace `target`. All others keep their grants.
-    pub(crate) fn sign(&self, node: &ApiHandle, command: ServiceCommand, target: &str, sources: Vec<(String, Sources)>) -> ServiceCommand {
+    pub(crate) fn sign(&self, command: ServiceCommand, target: &str, sources: Vec<(String, Sources)>) -> ServiceCommand {
         let mut authors = ChangedAuthors::new();
         for (namespace, groups) in sources {
             for (group, sources) in groups {
@@ -77,21 +75,16 @@ impl Editor {
                 authors.entry(namespace.clone()).or_default().insert(group, granted);
             }
         }
-        if authors.is_empty() || node.cluster().meta().get().level < LEVEL_GRANTS {
+        if authors.is_empty() {
             return command;
         }
         ServiceCommand::Authored { command: Box::new(command), authors }
     }
 }
 
-/// Checks groups that are about to be stored in the workspace `id`. [`Editor::sign`] then lets them read their sources. Before
-/// [`LEVEL_GRANTS`], this lets all groups of the workspace read them.
-pub(crate) async fn admit(node: &ApiHandle, granted: &Granted, id: &str, groups: &[RuleGroup]) -> Result<(), Rejection> {
+/// Checks groups that are about to be stored. [`Editor::sign`] then lets them read their sources.
+pub(crate) async fn admit(node: &ApiHandle, granted: &Granted, groups: &[RuleGroup]) -> Result<(), Rejection> {
     let invalid = |why: String| Rejection::Failed(ControlError::field("data", &format!("source_tenants: {why}")));
-    if node.cluster().meta().get().level < LEVEL_MIMIR_RULES && groups.iter().any(|group| group.mimir.is_given) {
-        let fields = "evaluation_delay, align_evaluation_time_on_interval and source_tenants";
-        return Err(Rejection::Failed(unavailable(format_args!("{fields} are available once every node is upgraded"))));
-    }
     if groups.iter().any(|group| group.mimir.source_tenants.len() > WORKSPACES_PER_QUERY_MAX) {
         return Err(invalid(format!("a group can read at most {WORKSPACES_PER_QUERY_MAX} workspaces")));
     }
@@ -109,14 +102,5 @@ pub(crate) async fn admit(node: &ApiHandle, granted: &Granted, id: &str, groups:
             return Err(missing(source));
         }
     }
-    if meta.level >= LEVEL_GRANTS {
-        return Ok(());
-    }
-    match propose(node.cluster(), MetaCommand::AllowRuleSources { id: id.to_owned(), sources }).await {
-        Ok(MetaResponse::Done) => Ok(()),
-        Ok(MetaResponse::NotFound { id: gone }) if gone == id => Err(Rejection::Failed(ControlError::no_workspace(id))),
-        Ok(MetaResponse::NotFound { id }) => Err(missing(&id)),
-        Ok(other) => Err(Rejection::Failed(ControlError::Unavailable(format!("unexpected response: {other}")))),
-        Err(error) => Err(Rejection::Failed(error.into())),
-    }
+    Ok(())
 }

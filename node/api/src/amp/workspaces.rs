@@ -11,7 +11,7 @@ use cluster::meta_client::{newest, propose};
 use cluster::propagation;
 use meta::service::ServiceCommand;
 use meta::state::WorkspaceRecord;
-use meta::{LEVEL_KEYS, MetaCommand, MetaResponse, chosen};
+use meta::{MetaCommand, MetaResponse, chosen};
 use model::WorkspaceId;
 use placement::operator::default_limits;
 use rand::RngExt;
@@ -50,9 +50,8 @@ pub(super) async fn create_chosen(node: &ApiHandle, input: &Input) -> Result<Res
     check_token(body.client_token.as_deref())?;
     // A token is valid for one ID. Those of clients have no spaces.
     body.client_token = body.client_token.map(|token| format!("{id} {token}"));
-    if newest(node.cluster()).await?.level < chosen::level_of(id) {
-        return Err(ControlError::Unavailable("this operation is available once every node is upgraded".to_owned()));
-    }
+    // The deletion may have begun through another node a moment ago.
+    newest(node.cluster()).await?;
     let (mut changes, deadline) = (node.cluster().meta().watch(), Instant::now() + DELETION_TIMEOUT);
     while changes.newest().deleting.contains_key(id) {
         if timeout_at(deadline, changes.changed()).await != Ok(true) {
@@ -100,9 +99,6 @@ async fn create_as(node: &ApiHandle, id: String, body: CreateBody) -> Result<ser
 
 /// A data key that the key of this name wraps.
 async fn key_under(node: &ApiHandle, id: &str, arn: &str) -> Result<String, ControlError> {
-    if node.cluster().meta().get().level < LEVEL_KEYS {
-        return Err(ControlError::Unavailable("this operation is available once every node is upgraded".to_owned()));
-    }
     let told = |error: ProviderError| {
         if error.is_askers() { ControlError::field("kmsKeyArn", &error.to_string()) } else { ControlError::Unavailable(error.to_string()) }
     };
@@ -147,8 +143,7 @@ pub(super) async fn delete(node: &ApiHandle, input: &Input) -> Result<Response, 
         let message = "the workspace is part of the cluster".to_owned();
         return Err(ControlError::Conflict { id: id.to_owned(), kind: ResourceType::Workspace, message });
     }
-    let token = input.param("clientToken").filter(|_| node.cluster().meta().get().level >= LEVEL_KEYS);
-    let token = token.and_then(|token| Some((format!("workspace/delete/{token}"), node.cluster().time().now().ok()?)));
+    let token = input.param("clientToken").and_then(|token| Some((format!("workspace/delete/{token}"), node.cluster().time().now().ok()?)));
     match propose(node.cluster(), MetaCommand::DeleteWorkspace { id: id.to_owned(), token }).await? {
         MetaResponse::Done => Ok(respond::json_with(StatusCode::ACCEPTED, Vec::new())),
         MetaResponse::NotFound { id } => Err(ControlError::no_workspace(&id)),

@@ -1,7 +1,6 @@
 //! Reads and replaces the OTLP settings of a workspace.
 
 use crate::ApiHandle;
-use crate::admin::limits_api::ensure_level;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::{respond, user_json};
@@ -28,7 +27,7 @@ const BODY_BYTES_MAX: usize = 64 << 10;
 /// Returns the settings of workspace `id`, after replacing them if the method is PUT.
 ///
 /// # Errors
-/// 400 for invalid settings, 404 for an unknown workspace, 503 if the meta group is unavailable or its feature level is too low.
+/// 400 for invalid settings, 404 for an unknown workspace, 503 if the meta group is unavailable.
 pub async fn settings(node: &ApiHandle, id: &str, request: Request<Body>) -> Result<Response, ApiError> {
     let (head, body) = request.into_parts();
     let missing = || ApiError::new(ErrorType::NotFound, format!("there is no workspace {id}"));
@@ -40,7 +39,6 @@ pub async fn settings(node: &ApiHandle, id: &str, request: Request<Body>) -> Res
         read_body(&head.headers, body, ReadLimits { bytes: BODY_BYTES_MAX, ..ReadLimits::FORM }).await.map_err(ApiError::bad_data)?;
     let is_json = head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
     let (settings, warning) = node.cluster().compute(move || parse(&body, is_json)).await.map_err(unavailable)??;
-    ensure_level(node, settings.level())?;
     let (command, now_ms) = (ServiceCommand::PutOtlp { settings }, node.cluster().time().now().map_err(unavailable)?);
     let is_reverted = reverts_settings(node.scraper(), id, &command);
     match propose(node.cluster(), MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms }).await.map_err(unavailable)? {
@@ -120,10 +118,10 @@ mod tests {
     }
 
     #[test]
-    fn only_delta_counters_need_level_10_and_only_stored_deltas_get_a_warning() {
-        for (delta, level, is_warned) in [("reject", 8, false), ("store", 8, true), ("counter", 10, false)] {
+    fn only_stored_deltas_get_a_warning() {
+        for (delta, is_warned) in [("reject", false), ("store", true), ("counter", false)] {
             let (settings, _) = parse(format!("delta: {delta}").as_bytes(), false).unwrap();
-            assert_eq!((settings.level(), settings.warning(false).is_some(), settings.warning(true)), (level, is_warned, None));
+            assert_eq!((settings.warning(false).is_some(), settings.warning(true)), (is_warned, None));
             assert_eq!(json!(settings)["delta"], delta);
         }
     }

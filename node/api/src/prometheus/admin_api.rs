@@ -2,14 +2,11 @@
 
 use crate::ApiHandle;
 use crate::access::change;
-use crate::admin::limits_api::ensure_level;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use meta::LEVEL_LONG_PATTERNS;
 use meta::state::WorkspaceRecord;
-use model::limits::SHORT_REGEX_BYTES_MAX;
 use std::sync::Arc;
 use storage::admin::{AdminError, Selection};
 use storage::removals;
@@ -23,9 +20,6 @@ pub async fn delete_series(node: &Arc<ApiHandle>, workspace: &WorkspaceRecord, p
     let selectors = params.required_matches()?;
     let (start_ms, end_ms) = params.interval()?;
     let matcher_sets = super::query_api::matcher_sets(node, &selectors).await?;
-    if matcher_sets.iter().flatten().any(|matcher| matcher.regex().is_some() && matcher.value.len() > SHORT_REGEX_BYTES_MAX) {
-        ensure_level(node, LEVEL_LONG_PATTERNS)?;
-    }
     let selection = Selection { matcher_sets: &matcher_sets, start_ms, end_ms };
     removals::delete_series(node.storage(), &workspace.id, selection, change::author()).await.map_err(api_error)?;
     Ok(StatusCode::NO_CONTENT.into_response())

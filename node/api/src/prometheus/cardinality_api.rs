@@ -4,13 +4,11 @@ use super::delivery::buffered;
 use super::gaps::marked;
 use super::query_api::read_error;
 use crate::ApiHandle;
-use crate::admin::limits_api::ensure_level;
 use crate::http::error::ApiError;
 use crate::http::json::{write_labels, write_list, write_string};
 use crate::http::params::Params;
 use crate::http::respond;
 use axum::response::Response;
-use meta::LEVEL_USAGE;
 use meta::state::WorkspaceRecord;
 use model::labels::METRIC_NAME;
 use model::{Labels, MatchOp, Matcher, Timestamp};
@@ -57,8 +55,6 @@ impl Asked {
 
     /// Counts over all shards; of one label, only the series that have it.
     async fn count(&self, node: &ApiHandle, workspace: &WorkspaceRecord, label: Option<&str>) -> Result<Cardinality, ApiError> {
-        // Older binaries would count all series.
-        ensure_level(node, LEVEL_USAGE)?;
         let mut matchers = self.matchers.clone();
         if let Some(label) = label {
             matchers.push(Matcher::new(label, MatchOp::NotEqual, "").map_err(ApiError::bad_data)?);
@@ -82,7 +78,7 @@ fn selector(node: &ApiHandle, params: &Params) -> Result<Vec<Matcher>, ApiError>
 /// How many values each label has, those with most first.
 ///
 /// # Errors
-/// 400 for a malformed parameter; 503 if a shard is unavailable, or while some nodes have an older binary.
+/// 400 for a malformed parameter; 503 if a shard is unavailable.
 pub async fn label_names(node: &ApiHandle, workspace: &WorkspaceRecord, params: &Params) -> Result<Response, ApiError> {
     let asked = Asked::read(node, params)?;
     let counted = asked.count(node, workspace, None).await?;
@@ -155,8 +151,7 @@ async fn read_active_series(node: &ApiHandle, workspace: &WorkspaceRecord, param
     if matchers.is_empty() {
         return Err(ApiError::bad_data("missing 'selector' parameter"));
     }
-    // Older binaries would tell of all series. A read of series tells also of those that ended earlier on the same day.
-    ensure_level(node, LEVEL_USAGE)?;
+    // A read of series tells also of those that ended earlier on the same day.
     let since_ms = node.cluster().time().latest().saturating_sub(ACTIVE_MS);
     let spec = ReadSpec { matcher_sets: vec![matchers], memory: Some(memory), ..ReadSpec::new(ReadKind::SeriesSample, since_ms, i64::MAX) };
     let mut series: BTreeSet<Labels> = BTreeSet::new();

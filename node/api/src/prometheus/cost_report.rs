@@ -6,7 +6,6 @@ use super::query_api::api_error;
 use crate::ApiHandle;
 use crate::access::Granted;
 use crate::access::subject::Subject;
-use crate::admin::limits_api::ensure_level;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::json::{Annotations, Success};
 use crate::http::params::Params;
@@ -19,7 +18,6 @@ use cluster::meta_client::newest;
 use cost::usage::{Reader, Source};
 use cost::{MetricState, Report, ReportError, ReportInputs, Tiers};
 use db_client::CallError;
-use meta::LEVEL_COST;
 use meta::retention::DAY_MS;
 use meta::state::WorkspaceRecord;
 use model::Timestamp;
@@ -70,8 +68,7 @@ impl Filter {
 /// Answers with the report of workspace `id`, which is the only one of `workspaces`.
 ///
 /// # Errors
-/// 400 for a malformed parameter; 429 beyond the limits of queries; 503 if a shard or the control group is unavailable, or while some
-/// nodes have an older binary.
+/// 400 for a malformed parameter; 429 beyond the limits of queries; 503 if a shard or the control group is unavailable.
 pub(crate) async fn answer(
     node: &ApiHandle,
     workspaces: &Federation,
@@ -81,7 +78,6 @@ pub(crate) async fn answer(
     client: &str,
 ) -> Result<Response, ApiError> {
     let filter = Filter::read(params)?;
-    ensure_level(node, LEVEL_COST)?;
     // The rules that write or drop a metric may have been changed through another node a moment ago.
     let meta = newest(node.cluster()).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))?;
     let workspace: &WorkspaceRecord =

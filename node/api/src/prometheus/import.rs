@@ -17,7 +17,6 @@ use cluster::view::Workspace;
 use ingest::import::{
     BODY_BYTES_MAX, ImportError, Importer, LineOptions, STALL_MAX, STREAM_BUFFER_BYTES, STREAM_STALL_MAX, Source, Summary,
 };
-use meta::LEVEL_IMPORT_REPLICAS;
 use model::labels::quote;
 use model::limits::LABELS_PER_SERIES_MAX;
 use serde_json::{Value, json};
@@ -166,7 +165,7 @@ fn status(node: &ApiHandle, workspace: &Workspace) -> Result<Response, Failure> 
         "lateMs": workspace.record.limits.late_window_ms.max(workspace.record.limits.out_of_order_window_ms),
         "lacksHistory": node.replacement().report().import_warning.is_some(),
         "haDeduplication": workspace.record.service.ingest.ha_deduplication,
-        "mergesReplicas": node.cluster().meta().get().level >= LEVEL_IMPORT_REPLICAS,
+        "mergesReplicas": true,
         "bodyBytesMax": BODY_BYTES_MAX,
         "forwards": !workspace.record.service.forwarding.destinations.is_empty(),
         "retentionRules": rules.map(|record| json!({"selector": record.rule.selector, "days": record.rule.days})).collect::<Vec<_>>(),

@@ -8,7 +8,6 @@ mod settings;
 use super::{alerts_api, listing, rules_api};
 use crate::ApiHandle;
 use crate::access::{Granted, condition};
-use crate::admin::limits_api::ensure_level;
 use crate::amp::ControlError;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
@@ -25,7 +24,7 @@ use cluster::view::Workspace;
 use db_client::CallError;
 use meta::conditional::{Expectation, Part};
 use meta::service::ServiceCommand;
-use meta::{LEVEL_RULER, MetaCommand, MetaResponse};
+use meta::{MetaCommand, MetaResponse};
 use query::federation::Federation;
 use rules::evaluator::status::{AlertPage, GroupStatus};
 use rules::evaluator::{self, GroupId};
@@ -127,7 +126,6 @@ pub(super) async fn statuses(
 
 /// Commits a change. Returns `false` if it lost against a concurrent one.
 async fn change(node: &ApiHandle, id: &str, command: ServiceCommand, expectation: Option<Expectation>) -> Result<bool, ApiError> {
-    ensure_level(node, LEVEL_RULER)?;
     let now_ms = node.cluster().time().now().map_err(unavailable)?;
     // The token keeps a repeated proposal from conflicting with its own first attempt.
     let command = MetaCommand::Serve { id: id.to_owned(), command, token: Some(format!("ruler/{}", random_hex())), now_ms };

@@ -58,10 +58,6 @@ impl StaleDocuments {
 }
 
 impl Transport for DocumentSource {
-    fn level(&self) -> u32 {
-        self.leader.level()
-    }
-
     fn call(self: Arc<Self>, workspace: &str, request: Request) -> BoxFuture<'_, Result<documents::Response, CallError>> {
         let Some(stale) = &self.stale else { return Arc::clone(&self.leader).call(workspace, request) };
         let read = |replica| {

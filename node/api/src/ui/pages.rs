@@ -80,7 +80,7 @@ fn api_error(name: &str, error: &Error) -> ApiError {
         Error::Refused(Refusal::Changed) => ErrorType::PreconditionFailed,
         Error::Refused(_) | Error::Call(CallError::TooLarge { .. }) => ErrorType::BadData,
         Error::Call(CallError::NoWorkspace { .. }) => ErrorType::NotFound,
-        Error::OldBinaries | Error::Call(_) => ErrorType::Unavailable,
+        Error::Call(_) => ErrorType::Unavailable,
     };
     match error {
         Error::Call(_) => ApiError::new(error_type, error),

@@ -24,5 +24,5 @@ pub(super) async fn answer(node: &ApiHandle, head: Parts) -> Result<Response, Ap
         (Part::Trust(role.to_owned()), meta.directory.roles.get(role).map(|role| &role.trust))
     };
     let document = document.ok_or_else(|| ApiError::new(ErrorType::NotFound, format_args!("{part} does not exist")))?;
-    Ok(condition::tagged(super::success(&json!({"text": document.text()})), condition::version(&meta, &part)))
+    Ok(condition::tagged(super::success(&json!({"text": document.text()})), meta.version_of(&part)))
 }

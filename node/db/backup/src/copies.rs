@@ -8,7 +8,6 @@ use cluster::ClusterHandle;
 use cluster::copies::{self, Restriction, UNCONFIRMED};
 use cluster::meta_client::newest;
 use futures::future::BoxFuture;
-use meta::LEVEL_CLONES;
 use meta::backup::{BackupCommand, Origin};
 use objects::ObjectError;
 use std::collections::BTreeSet;
@@ -50,9 +49,6 @@ fn foreign_warning(node: &ClusterHandle) -> Option<String> {
 /// because this cluster may be the original.
 pub(crate) async fn note_foreign(attempt: &Attempt, folder: &Store, ids: &BTreeSet<String>) -> Result<()> {
     let meta = attempt.node.cluster().meta().get();
-    if meta.level < LEVEL_CLONES {
-        return Ok(());
-    }
     for id in ids.iter().rev().take_while(|id| Some(*id) > meta.backup.foreign.as_ref()) {
         match meta.backup.origin(id) {
             Origin::Own => continue,
@@ -110,7 +106,7 @@ pub fn check_creation(node: &ClusterHandle) -> Result<()> {
 
 /// Fails if the cluster may be a copy, and another one has made a backup in `folder` since this one's newest.
 pub(crate) async fn check_sole_writer(attempt: &Attempt, folder: &Store) -> Result<()> {
-    if check_unrestricted(attempt.node.cluster()).is_ok() || !attempt.has_catalog() {
+    if check_unrestricted(attempt.node.cluster()).is_ok() {
         return Ok(());
     }
     let (ids, meta) = (archive::ids(folder).await?, attempt.node.cluster().meta().get());

@@ -108,17 +108,13 @@ pub(crate) async fn run(attempt: &Attempt, only: Option<&str>, is_scheduled: boo
     }
     manifest.finished_ms = node.cluster().time().now().map_err(BackupError::unavailable)?;
     let mut progress = Progress { bytes: uploaded, total_bytes: manifest.bytes, ..Progress::default() };
-    workspaces(&meta, &job).into_iter().for_each(|record| gaps::note(node.cluster(), &mut progress, record));
+    workspaces(&meta, &job).into_iter().for_each(|record| gaps::note(&mut progress, record));
     attempt.advance(&progress).await?;
     publish(attempt, &store, manifest).await
 }
 
 /// Returns the keys of the key file that the backup `id` needs. During a rotation, there are two.
 fn key_ids(keys: &NodeKeys, meta: &MetaState, id: &str, wrapped_key: &[u8]) -> BTreeSet<String> {
-    // An older node cannot decode them in the catalog.
-    if meta.level < meta::LEVEL_KEY_FILES {
-        return BTreeSet::new();
-    }
     let mut ids = keys.needed_by(meta);
     ids.extend(keys.secret_key_id(&key_purpose(id), wrapped_key));
     ids
@@ -158,7 +154,7 @@ async fn read_control_group(
         match futures::future::try_join(silences::read(&attempt.node, record), documents::read(&attempt.node, record)).await {
             Ok(both) => return Ok(Ok(both)),
             // The next attempt does not include a workspace that was deleted.
-            Err(error) if !attempt.has_catalog() || attempt.node.cluster().meta().workspace(&record.id).is_none() => return Err(error),
+            Err(error) if attempt.node.cluster().meta().workspace(&record.id).is_none() => return Err(error),
             Err(error) if began.elapsed() >= unavailable_timeout(attempt) => {
                 tracing::error!(job = attempt.job.id, workspace = record.id, %error, "the backup leaves out silences and documents");
                 failed_groups.insert(record.control_group, format!("cannot read its silences and documents: {error}"));

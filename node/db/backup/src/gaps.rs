@@ -1,7 +1,5 @@
 //! Names the gaps of the workspaces in a backup that is created or verified.
 
-use cluster::ClusterHandle;
-use meta::LEVEL_GAPS;
 use meta::backup::{DAMAGED_MAX, Progress};
 use meta::gap::{Gap, GapCause};
 use meta::state::WorkspaceRecord;
@@ -13,9 +11,9 @@ pub(crate) fn of(record: &WorkspaceRecord) -> Vec<Gap> {
 }
 
 /// Adds the gaps of a workspace to what a job reports.
-pub(crate) fn note(node: &ClusterHandle, progress: &mut Progress, record: &WorkspaceRecord) {
+pub(crate) fn note(progress: &mut Progress, record: &WorkspaceRecord) {
     let gaps = of(record);
-    if !gaps.is_empty() && progress.gaps.len() < DAMAGED_MAX && node.meta().get().level >= LEVEL_GAPS {
+    if !gaps.is_empty() && progress.gaps.len() < DAMAGED_MAX {
         progress.gaps.insert(record.id.clone(), gaps);
     }
 }

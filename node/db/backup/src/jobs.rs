@@ -10,7 +10,7 @@ use cluster::meta_client::propose;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use meta::backup::{BackupCommand, CatalogChange, DAMAGED_MAX, Job, JobState, LeftOut, Progress, Task};
-use meta::{LEVEL_BACKUP, LEVEL_BACKUP_CATALOG, MetaCommand, MetaResponse, MetaState};
+use meta::{MetaCommand, MetaResponse, MetaState};
 use model::ShardId;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,9 +51,6 @@ pub(crate) fn new_id(node: &ClusterHandle) -> Result<String> {
 /// The job's state does not allow it, or the meta group cannot decide.
 pub fn change<'a>(node: &'a ClusterHandle, job: &'a str, command: BackupCommand) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
-        if node.meta().get().level < LEVEL_BACKUP {
-            return Err(BackupError::unavailable("backups are available once every node is upgraded"));
-        }
         let now_ms = node.time().now().map_err(BackupError::unavailable)?;
         let response = Box::pin(propose(node, MetaCommand::Backup { job: job.to_owned(), command, now_ms })).await;
         match response.map_err(BackupError::unavailable)? {
@@ -94,20 +91,12 @@ impl Attempt {
         change(self.node.cluster(), &self.job.id, command).await
     }
 
-    pub(crate) fn has_catalog(&self) -> bool {
-        self.node.cluster().meta().get().level >= LEVEL_BACKUP_CATALOG
-    }
-
-    /// Changes the catalog, if the cluster has one.
     pub(crate) async fn change_catalog(&self, change: CatalogChange) -> Result<()> {
-        if self.has_catalog() { self.change(BackupCommand::Catalog { change }).await } else { Ok(()) }
+        self.change(BackupCommand::Catalog { change }).await
     }
 
-    /// Continues a backup without `workspace`. Returns `error` during an upgrade, because older nodes would take the backup for complete.
+    /// Continues a backup without `workspace`.
     pub(crate) async fn leave_out(&self, workspace: &str, error: BackupError) -> Result<()> {
-        if !self.has_catalog() {
-            return Err(error);
-        }
         tracing::error!(job = self.job.id, workspace, %error, "the backup leaves out a workspace");
         self.change(BackupCommand::LeaveOut { left_out: LeftOut { workspace: workspace.to_owned(), reason: error.to_string() } }).await
     }
@@ -148,7 +137,8 @@ pub(crate) async fn running(node: &ClusterHandle) -> (Arc<MetaState>, Job) {
     let mut changes = node.meta().watch();
     loop {
         let meta = changes.newest();
-        if let Some(job) = meta.backup.running().cloned() {
+        // A job removes objects by the catalog and the origins of backups, which an old state lacks.
+        if let Some(job) = meta.backup.running().filter(|_| meta.is_at_floor()).cloned() {
             return (meta, job);
         }
         if !changes.changed().await {
@@ -247,7 +237,8 @@ async fn watch(node: &ClusterHandle) {
 }
 
 fn due(meta: &MetaState, interval: Duration, now_ms: i64, may_expire: bool) -> Option<Task> {
-    if meta.level < LEVEL_BACKUP || meta.backup.running().is_some() {
+    // A state that is not loaded yet lacks the last backup.
+    if !meta.is_at_floor() || meta.backup.running().is_some() {
         return None;
     }
     if may_expire && (meta.backup.needs_expiry || meta.backup.jobs.last().is_some_and(lacked_space)) {

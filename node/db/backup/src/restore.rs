@@ -22,7 +22,6 @@ use base::scope::Scope;
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt};
 use ingest::import::{self, ImportError, Source, Summary};
-use meta::LEVEL_CLOCK;
 use meta::backup::{BackupCommand, Cursor, Progress, Restore};
 use meta::gap::{Gap, GapCause};
 use model::limits::FUTURE_MS_MAX;
@@ -149,9 +148,7 @@ impl Restoration<'_> {
     /// Whether samples in the future come from a wrong clock of the past. If the backup itself is in the future, this cluster's clock may be
     /// the wrong one. A backup's ID has its safe time.
     fn skips_future(&self) -> bool {
-        let node = &self.attempt.node;
-        node.cluster().meta().get().level >= LEVEL_CLOCK
-            && self.archive.manifest.id < names::id_prefix(now_ms(node.cluster()).saturating_add(FUTURE_MS_MAX))
+        self.archive.manifest.id < names::id_prefix(now_ms(self.attempt.node.cluster()).saturating_add(FUTURE_MS_MAX))
     }
 
     async fn day(&mut self, target: &Target, item: &Item, day: Range, resumed: &Cursor) -> Result<()> {

@@ -38,7 +38,7 @@ pub(crate) async fn run(attempt: &Attempt, backup: &str) -> Result<()> {
     let mut damage = Damage::default();
     let verified = verify(attempt, backup, &mut damage).await;
     // Damage that was found before another error is recorded too. Without any, a store that has just failed is not asked again.
-    if attempt.has_catalog() && (damage.places > 0 || !verified.as_ref().is_err_and(BackupError::is_store_failure)) {
+    if damage.places > 0 || !verified.as_ref().is_err_and(BackupError::is_store_failure) {
         record(attempt, backup, &damage, matches!(verified, Ok(()) | Err(BackupError::Incomplete { .. }))).await?;
     }
     verified
@@ -99,7 +99,7 @@ impl Verification<'_> {
     async fn workspace(&mut self, entry: &WorkspaceEntry) -> Result<()> {
         let archive = self.archive;
         let Some(settings) = self.note(archive.settings(entry).await)? else { return Ok(()) };
-        crate::gaps::note(self.attempt.node.cluster(), &mut self.progress, &settings.record);
+        crate::gaps::note(&mut self.progress, &settings.record);
         let keys = match workspace_keys(self.attempt.node.storage(), &settings.record).await {
             Ok(keys) => keys,
             Err(error) => {

@@ -64,7 +64,7 @@ pub struct Envelope<'a> {
 pub enum Service {
     /// Rules and Alertmanager.
     Rules,
-    /// Scraping. A node of an older release answers [`CallError::Malformed`].
+    /// Scraping.
     Collector,
     /// The progress of forwarding.
     Forwarding,

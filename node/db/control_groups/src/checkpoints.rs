@@ -46,7 +46,7 @@ impl<S: State> ControlReplicas for Machines<S> {
             loop {
                 tokio::time::sleep(INTERVAL).await;
                 for (group, machine) in replicas(&node, &self).into_iter().filter(|(_, machine)| machine.wants_checkpoint()) {
-                    checkpoint(&node, &group, machine).await;
+                    checkpoint(&group, machine).await;
                 }
             }
         })
@@ -55,7 +55,7 @@ impl<S: State> ControlReplicas for Machines<S> {
     fn checkpoint_all<'a>(&'a self, node: &'a ClusterHandle) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             for (group, machine) in replicas(node, self) {
-                checkpoint(node, &group, machine).await;
+                checkpoint(&group, machine).await;
             }
         })
     }
@@ -65,7 +65,7 @@ impl<S: State> ControlReplicas for Machines<S> {
             let Some(group) = node.groups().group(shard) else { return false };
             let Some(machine) = self.get(group.replica()) else { return false };
             machine.mark_changed();
-            checkpoint(node, &group, machine).await
+            checkpoint(&group, machine).await
         })
     }
 
@@ -78,10 +78,7 @@ impl<S: State> ControlReplicas for Machines<S> {
 }
 
 /// Returns whether the stored checkpoint has the applied state.
-async fn checkpoint<S: State>(node: &ClusterHandle, group: &Group, machine: Arc<Machine<S>>) -> bool {
-    if machine.is_encrypted() && node.meta().get().level < meta::LEVEL_CLUSTER_KEY {
-        return false;
-    }
+async fn checkpoint<S: State>(group: &Group, machine: Arc<Machine<S>>) -> bool {
     let shard = group.shard();
     let written = task::blocking(move || machine.checkpoint()).await;
     match &written {

@@ -12,7 +12,6 @@ use serde::de::IgnoredAny;
 use std::time::Duration;
 use storage::StorageHandle;
 use tokio::time::Instant;
-use tonic::Code;
 
 /// How long a request looks for the leader.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -107,12 +106,7 @@ pub async fn send(node: &ClusterHandle, store: StoreId, message: &Envelope<'_>, 
             Service::Forwarding => client.forwarding(request).await,
             Service::Collector => client.collector(request).await,
         };
-        reply.map(|reply| reply.into_inner().payload).map_err(|status| match (service, status.code()) {
-            (Service::Collector, Code::Unimplemented) => {
-                CallError::malformed(format_args!("node {store} runs a release that cannot scrape"))
-            }
-            _ => CallError::unavailable(status.message()),
-        })
+        reply.map(|reply| reply.into_inner().payload).map_err(|status| CallError::unavailable(status.message()))
     };
     let reply =
         tokio::time::timeout(timeout, reply).await.map_err(|_| CallError::unavailable(format_args!("node {store} timed out")))??;

@@ -134,10 +134,6 @@ impl<S: State> Machine<S> {
         self.changes.lock().entry(workspace.to_owned()).or_default().subscribe()
     }
 
-    pub(crate) fn is_encrypted(&self) -> bool {
-        self.store.lock().seal().encrypts()
-    }
-
     /// Whether the log has outgrown the last checkpoint, so that writing checkpoints costs no more than writing the log.
     pub(super) fn wants_checkpoint(&self) -> bool {
         let applied = self.applied.read();

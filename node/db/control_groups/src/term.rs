@@ -8,7 +8,6 @@ use db_client::CallError;
 use db_client::leadership::Term;
 use db_client::state::{Entry, GroupState, State, decode, encode};
 use futures::future::BoxFuture;
-use meta::LEVEL_CLOCK;
 use model::{ShardId, Timestamp};
 use parking_lot::MappedRwLockReadGuard;
 use raft::{Group, ProposeError};
@@ -63,7 +62,7 @@ impl<S: State> Term<S> for RaftTerm<S> {
             let time_ms = self.now()?;
             // Also while the workspace's time is still ahead of the entry's.
             let newest_ms = self.applied().workspaces.get(workspace).map_or(time_ms, |state| state.time_ms().max(time_ms));
-            let safe_ms = Some(self.meta.safe_ms(time_ms)).filter(|_| !self.meta.trusts(newest_ms) && self.meta.get().level >= LEVEL_CLOCK);
+            let safe_ms = Some(self.meta.safe_ms(time_ms)).filter(|_| !self.meta.trusts(newest_ms));
             let payload = encode(&Entry { workspace: workspace.to_owned(), time_ms, safe_ms, command }).map_err(CallError::malformed)?;
             // An entry that cannot be decoded would halt every replica.
             decode::<Entry<S::Command>>(&payload).map_err(CallError::malformed)?;

@@ -11,7 +11,7 @@ use cluster::meta_client::{MetaError, newest, propose};
 use control_groups::ControlReplicas;
 use futures::future::BoxFuture;
 use meta::keys::KeyCommand;
-use meta::{LEVEL_KEY_FILES, MetaCommand, MetaState};
+use meta::{MetaCommand, MetaState};
 use model::ShardId;
 use placement::PlacementHandle;
 use placement::keys::change::{self, KeyChangeError};
@@ -103,7 +103,7 @@ impl Rotation {
         let store_id = self.cluster().store_id().0;
         let report = self.placement.storage().keys().report();
         let is_due = meta.key_files.stores.get(&store_id) != Some(&report) || meta.next_key().is_some();
-        if is_due && meta.level >= LEVEL_KEY_FILES && meta.stores.contains_key(&store_id) {
+        if is_due && meta.stores.contains_key(&store_id) {
             propose(self.cluster(), MetaCommand::Keys { command: KeyCommand::Report { store_id, report } }).await?;
         }
         Ok(())

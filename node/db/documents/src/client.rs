@@ -1,9 +1,8 @@
 //! Reads and changes documents from any node.
 
-use super::{Change, Document, Kind, LEVEL_ATTACHMENTS, Refusal};
+use super::{Change, Document, Kind, Refusal};
 use db_client::CallError;
 use futures::future::BoxFuture;
-use meta::LEVEL_DOCUMENTS;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -14,7 +13,7 @@ use std::sync::Arc;
 pub enum Request {
     /// Returns the documents of a kind, or only the one with this name, without attachments.
     Read(Kind, Option<String>),
-    /// Returns one document with its attachment. Sent from [`LEVEL_ATTACHMENTS`] on.
+    /// Returns one document with its attachment.
     ReadWhole(Kind, String),
     /// Commits a change.
     Change(Change),
@@ -25,9 +24,6 @@ pub type Response = Result<BTreeMap<String, Document>, Refusal>;
 
 /// Delivers requests to the leader of a workspace. The crate that defines the messages of control groups implements it.
 pub trait Transport: Debug + Send + Sync {
-    /// The feature level of the cluster.
-    fn level(&self) -> u32;
-
     /// Sends a request, and repeats it while its outcome is unknown. A change first gives the workspace a control group.
     fn call(self: Arc<Self>, workspace: &str, request: Request) -> BoxFuture<'_, Result<Response, CallError>>;
 }
@@ -38,9 +34,6 @@ pub enum Error {
     /// The change had no effect.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// The cluster is below [`LEVEL_DOCUMENTS`], or below [`LEVEL_ATTACHMENTS`] for an attachment.
-    #[error("it can be stored once all nodes are upgraded")]
-    OldBinaries,
     /// The control group did not respond. A change may still take effect.
     #[error(transparent)]
     Call(#[from] CallError),
@@ -81,9 +74,6 @@ pub fn get_whole<'a>(
     kind: Kind,
     name: &'a str,
 ) -> BoxFuture<'a, Result<Option<Document>, Error>> {
-    if node.level() < LEVEL_ATTACHMENTS {
-        return get(node, workspace, kind, name);
-    }
     Box::pin(async move { Ok(read(node, workspace, Request::ReadWhole(kind, name.to_owned())).await?.remove(name)) })
 }
 
@@ -94,19 +84,12 @@ pub fn get_whole<'a>(
 pub fn change<'a>(node: &'a Arc<impl Transport + ?Sized>, workspace: &'a str, change: Change) -> BoxFuture<'a, Result<(), Error>> {
     Box::pin(async move {
         change.validate()?;
-        let level = if change.attachment.is_some() { LEVEL_ATTACHMENTS } else { LEVEL_DOCUMENTS };
-        if node.level() < level {
-            return Err(Error::OldBinaries);
-        }
         Arc::clone(node).call(workspace, Request::Change(change)).await??;
         Ok(())
     })
 }
 
 async fn read(node: &Arc<impl Transport + ?Sized>, workspace: &str, request: Request) -> Result<BTreeMap<String, Document>, Error> {
-    if node.level() < LEVEL_DOCUMENTS {
-        return Ok(BTreeMap::new());
-    }
     match Arc::clone(node).call(workspace, request).await {
         Err(CallError::NotAssigned) => Ok(BTreeMap::new()),
         response => Ok(response??),

@@ -156,7 +156,7 @@ impl Parsed {
         Ok(Self { dashboard, unsupported_panels: support::unsupported_panels(root), attachment: Some(STANDARD.encode(compressed)) })
     }
 
-    /// Keeps only the selectors, as feature level 9 does.
+    /// Keeps only the selectors.
     pub fn remove_model(&mut self) {
         self.dashboard.details = None;
         self.attachment = None;

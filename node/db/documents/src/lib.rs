@@ -15,6 +15,3 @@ mod state;
 
 pub use client::{Error, Request, Response, Transport, change, get, get_whole, list};
 pub use state::{Change, Document, Kind, Refusal, State};
-
-/// The feature level from which documents can have [attachments](Document::attachment).
-pub const LEVEL_ATTACHMENTS: u32 = 10;

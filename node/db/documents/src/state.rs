@@ -61,7 +61,7 @@ pub struct Change {
     pub name: String,
     /// The new content, or `None` to remove the document.
     pub text: Option<String>,
-    /// The new [attachment](Document::attachment). Written from [`LEVEL_ATTACHMENTS`](crate::LEVEL_ATTACHMENTS) on.
+    /// The new [attachment](Document::attachment). Written from feature level 10 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attachment: Option<String>,
     /// What the change expects of the stored document.

@@ -31,7 +31,6 @@ use encode::{Encoded, Encoder, Plan, Routed};
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use lines::Lines;
-use meta::{LEVEL_BACKLOG_MARK, LEVEL_IMPORT, LEVEL_IMPORT_REPLICAS};
 use model::limits::REQUEST_BODY_TIMEOUT;
 use source::{Feed, Frames, Reencoded};
 use std::sync::Arc;
@@ -121,7 +120,7 @@ impl<'a> Importer<'a> {
     /// for `stall_max`.
     ///
     /// # Errors
-    /// [`ImportError::OldBinaries`], [`ImportError::NoRoom`].
+    /// [`ImportError::NoRoom`].
     pub async fn begin(
         node: &'a IngestHandle,
         workspace: &'a Workspace,
@@ -129,9 +128,6 @@ impl<'a> Importer<'a> {
         input_bytes: usize,
         stall_max: Duration,
     ) -> Result<Self, ImportError> {
-        if node.cluster().meta().get().level < LEVEL_IMPORT {
-            return Err(ImportError::OldBinaries);
-        }
         let memory = timeout(stall_max, ImportMemory::take(node, &workspace.record.id, input_bytes + WORKING_BYTES)).await;
         Ok(Self {
             node,
@@ -276,8 +272,7 @@ impl<'a> Importer<'a> {
         Ok(Plan {
             workspace,
             scope: self.scope.clone(),
-            marks_replicas: self.node.cluster().meta().get().level >= LEVEL_IMPORT_REPLICAS,
-            marks_backlog: self.is_backlog && self.node.cluster().meta().get().level >= LEVEL_BACKLOG_MARK,
+            is_backlog: self.is_backlog,
             ha_replica: self.ha_replica.clone(),
             now_ms,
             confirmed_ms: self.node.cluster().meta().confirmed_ms().min(Some(now_ms)),

@@ -231,7 +231,7 @@ async fn round(node: &IngestHandle, workspace: &str, open: Vec<Open>, attempt: u
     done
 }
 
-/// Adds the leader's times to the span of the request. A part that was not queued, or an older leader, has none.
+/// Adds the leader's times to the span of the request. A part that was not queued has none.
 fn record_stages(site: StageSite, queue_time: Duration, commit_time: Duration) {
     if !(queue_time + commit_time).is_zero() {
         span::record(site, &[("leader_queue", queue_time), ("commit", commit_time)]);

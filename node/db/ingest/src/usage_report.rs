@@ -6,8 +6,8 @@ use crate::self_metrics::write;
 use crate::write::OwnSample;
 use futures::future::BoxFuture;
 use limits::usage::{self, ByShard, Usage};
+use meta::MetaState;
 use meta::state::WorkspaceRecord;
-use meta::{LEVEL_USAGE, MetaState};
 use metrics::{describe_counter, describe_gauge};
 use model::{Labels, LabelsBuilder, Sample, Timestamp, WorkspaceId};
 use std::collections::BTreeMap;
@@ -49,8 +49,7 @@ pub fn run(node: Arc<IngestHandle>, interval: Duration) -> BoxFuture<'static, ()
         loop {
             rounds.tick().await;
             let meta = node.cluster().meta().get();
-            let leads = node.cluster().leads_meta_group();
-            if !leads || meta.level < LEVEL_USAGE {
+            if !node.cluster().leads_meta_group() {
                 known.clear();
                 continue;
             }

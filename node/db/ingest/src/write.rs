@@ -32,7 +32,6 @@ use cluster::view::Workspace;
 use futures::future::BoxFuture;
 use limits::leases::{self, Metered};
 use memory::SplitBudget;
-use meta::LEVEL_QUOTAS;
 use model::ShardId;
 use model::backoff::Backoff;
 use result::conclude;
@@ -219,8 +218,6 @@ impl<'a> WriteContext<'a> {
         let scope = self.scope.clone();
         let inline = is_small && self.workspace.relabel.is_ready();
         let (workspace, splitters, known) = (Arc::clone(&self.workspace), Arc::clone(node.splitters()), known.cloned());
-        // Older binaries would store the samples of both HA replicas.
-        let is_understood = node.cluster().meta().get().level >= LEVEL_QUOTAS;
         let reservation = self.source.reservation().cloned();
         let work = move || {
             let _reservation = reservation;
@@ -229,7 +226,7 @@ impl<'a> WriteContext<'a> {
                 known: known.as_deref(),
                 required: scope.sets(),
                 relabel: workspace.relabel.get().map_err(|error| UnavailableCause::RelabelRules(Box::new(error.clone())))?,
-                follows_twins: is_understood && workspace.record.service.ingest.ha_deduplication,
+                follows_twins: workspace.record.service.ingest.ha_deduplication,
                 ..SplitRules::new(&admit, generations, workspace.record.placement_key)
             };
             let split = splitters.with(|splitter| split(splitter, &workspace, &rules))?;

@@ -4,8 +4,8 @@
 use crate::LimitsHandle;
 use cluster::meta_client::{MetaError, propose};
 use futures::future::BoxFuture;
+use meta::MetaCommand;
 use meta::usage::{Batch, Taken, UsageCommand};
-use meta::{LEVEL_USAGE, MetaCommand};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -99,9 +99,6 @@ pub fn flush(node: &LimitsHandle) -> BoxFuture<'_, ()> {
 /// # Errors
 /// The meta group does not answer; the same batch is told the next time.
 pub async fn tell(node: &LimitsHandle) -> Result<(), MetaError> {
-    if node.cluster().meta().get().level < LEVEL_USAGE {
-        return Ok(());
-    }
     let _alone = node.ledger().telling.lock().await;
     // One that was not heard of before may be under way, and what was counted since then behind it.
     for _ in 0..2 {

@@ -12,7 +12,6 @@ pub(crate) use reports::{Reports, accept, follower_rooms, is_resharding, moving}
 
 use crate::LimitsHandle;
 use futures::future::BoxFuture;
-use meta::LEVEL_WRITE_RULES_V3;
 use meta::state::MetaState;
 use pool::{Marks, Pool, Usage, total};
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,7 +41,8 @@ pub fn run(node: Arc<LimitsHandle>) -> BoxFuture<'static, ()> {
         loop {
             rounds.tick().await;
             let meta = node.cluster().meta().get();
-            if meta.level < LEVEL_WRITE_RULES_V3 {
+            // Shares that are computed without the workspaces and their shards would be wrong.
+            if !meta.is_at_floor() {
                 continue;
             }
             let ratios = measure(&node, &meta, &mut before_moves, &mut marks, started.elapsed() < REPLAY_WAIT);

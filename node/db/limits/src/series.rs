@@ -8,7 +8,6 @@ use crate::LimitsHandle;
 use crate::memory::{self, Reports};
 use cluster::peers::{header, request};
 use futures::future::{BoxFuture, join_all};
-use meta::LEVEL_USAGE;
 use meta::service::LabelSetLimit;
 use meta::state::{MetaState, WorkspaceRecord};
 use model::{Matcher, ShardId, Timestamp};
@@ -205,7 +204,7 @@ pub fn run(node: Arc<LimitsHandle>) -> BoxFuture<'static, ()> {
             let meta = node.cluster().meta().get();
             let leads = node.cluster().leads_meta_group();
             match node.cluster().time().now() {
-                Ok(now_ms) if leads && meta.level >= LEVEL_USAGE => watch.round(&node, &meta, now_ms).await,
+                Ok(now_ms) if leads => watch.round(&node, &meta, now_ms).await,
                 _ => watch = Watch::default(),
             }
         }

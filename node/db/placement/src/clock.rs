@@ -6,7 +6,7 @@ use cluster::meta_client::{MetaError, newest, propose};
 use cluster::time::NoTime;
 use futures::future::BoxFuture;
 use meta::clock::{ClockState, LEAD_MS_MAX};
-use meta::{LEVEL_CLOCK, MetaCommand, MetaResponse};
+use meta::{MetaCommand, MetaResponse};
 use model::Timestamp;
 use model::time::format_time;
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub enum ConfirmError {
     #[error(transparent)]
     Time(#[from] NoTime),
     /// The meta group has no record of the clock.
-    #[error("a jump of the clocks can be confirmed once every node is upgraded")]
+    #[error("a jump of the clocks can be confirmed once the cluster has recorded its time; repeat the request")]
     NotRecorded,
     /// The clocks are certainly wrong.
     #[error("the clocks show {}, which is before this program was released; correct them", format_time(*.now_ms))]
@@ -51,7 +51,7 @@ pub(crate) struct Recorder {
 
 impl Recorder {
     /// Takes a reading. It must precede this node's first report of its time, which replaces the only evidence of a jump that a meta
-    /// group before [`LEVEL_CLOCK`] has.
+    /// group before feature level 9 has.
     pub(crate) async fn round(&mut self, node: &PlacementHandle, is_leader: bool) -> Result<(), MetaError> {
         self.recorded = self.recorded.filter(|_| is_leader);
         if node.cluster().meta().get().clock.is_none() {
@@ -61,7 +61,8 @@ impl Recorder {
         else {
             return Ok(());
         };
-        if !is_leader || meta.level < LEVEL_CLOCK {
+        // Below the floor the proposal would fail, and end the round that raises the level.
+        if !is_leader || !meta.is_at_floor() {
             return Ok(());
         }
         let elapsed_ms = elapsed_ms(self.recorded);

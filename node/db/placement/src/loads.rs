@@ -16,7 +16,7 @@ use cluster::peers::{header, request};
 use futures::future::{BoxFuture, join_all};
 use meta::placement::{initial_replicas, kept_stores, replication_target, room};
 use meta::state::{MetaState, ReplicaRole, ScaleReason, ShardRecord, WorkspaceRecord};
-use meta::{LEVEL_REPLACE_SHARDS, MetaCommand, MetaResponse};
+use meta::{MetaCommand, MetaResponse};
 use model::{ShardId, StoreId};
 use proto::node::{LoadsReply, LoadsRequest, SeenLoad, ShardLoad};
 use shard_count::SeriesGrowth;
@@ -330,10 +330,7 @@ async fn act(node: &Arc<PlacementHandle>, meta: &MetaState) -> Result<(), cluste
             continue;
         }
         let wanted = node.wanted_shards(workspace, thresholds, now);
-        let mut replace = node.exhausted_shards(workspace, config.scale_series_ids);
-        if meta.level < LEVEL_REPLACE_SHARDS {
-            replace.clear();
-        }
+        let replace = node.exhausted_shards(workspace, config.scale_series_ids);
         let same = u32::try_from(workspace.current_shards().len()).ok().filter(|_| !replace.is_empty());
         let Some(shards) = wanted.or(same) else { continue };
         let begun = scaler::begin_replacing(node.limits(), &workspace.id, shards, replace, ScaleReason::Load).await;

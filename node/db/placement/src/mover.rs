@@ -9,7 +9,7 @@ use crate::handover;
 use crate::{PlacementHandle, metrics};
 use cluster::meta_client::{self, MetaError, propose};
 use futures::future::BoxFuture;
-use meta::{LEVEL_FINISH_VERSION, MetaCommand, MetaResponse, MetaState};
+use meta::{MetaCommand, MetaResponse, MetaState};
 use model::planted::{self, Bug};
 use model::{ReplicaId, ShardId};
 use raft::{BarrierError, Group, GroupStatus, MembershipError, WaitError};
@@ -152,8 +152,7 @@ async fn take(node: &PlacementHandle, group: &Group, step: Step) -> Result<(), S
         Step::RemoveLearners(replicas) => group.remove_learners(replicas).await?,
         Step::Finish { voters, conf_ver } => {
             let (shard, voters) = (group.shard(), voters.into_iter().map(|replica| replica.0).collect());
-            let conf_ver = Some(conf_ver).filter(|_| node.cluster().meta().get().level >= LEVEL_FINISH_VERSION);
-            let finished = propose(node.cluster(), MetaCommand::FinishChange { shard: shard.0, voters, conf_ver }).await?;
+            let finished = propose(node.cluster(), MetaCommand::FinishChange { shard: shard.0, voters, conf_ver: Some(conf_ver) }).await?;
             if let MetaResponse::Conflict { reason, .. } = finished {
                 tracing::warn!(%shard, reason, "the meta group rejected the completion of a replica change");
             }

@@ -15,7 +15,7 @@ use cluster::view::Workspace;
 use futures::future::BoxFuture;
 use limits::usage::{self, UsageError};
 use meta::state::{MetaState, ScaleReason, WorkspaceRecord};
-use meta::{LEVEL_USAGE, MetaCommand, MetaResponse};
+use meta::{MetaCommand, MetaResponse};
 use model::{Generation, ShardId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -217,10 +217,7 @@ async fn forget(
     before_ms: i64,
     shards: &BTreeSet<u64>,
 ) -> Result<(), UsageError> {
-    let taken = match node.cluster().meta().get().level >= LEVEL_USAGE {
-        true => usage::of_retiring(node.limits(), workspace, shards).await?,
-        false => Vec::new(),
-    };
+    let taken = usage::of_retiring(node.limits(), workspace, shards).await?;
     propose(node.cluster(), MetaCommand::RetireGenerations { id: workspace.id.clone(), before_ms, taken }).await?;
     Ok(())
 }

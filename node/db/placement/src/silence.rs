@@ -2,7 +2,7 @@
 
 use crate::PlacementHandle;
 use meta::placement::is_replaced;
-use meta::{LEVEL_SILENT, LEVEL_SILENT_SINCE, MetaCommand, MetaState};
+use meta::{MetaCommand, MetaState};
 use model::StoreId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -42,9 +42,9 @@ impl Silence {
     /// The command that records the observation, unless the meta state has it already.
     #[must_use]
     pub fn report(&self, meta: &MetaState) -> Option<MetaCommand> {
-        let now_ms = self.now_ms.filter(|_| meta.level >= LEVEL_SILENT_SINCE);
+        let now_ms = self.now_ms;
         let is_recorded = self.unreachable == meta.silent && (now_ms.is_none() || meta.silent_since_ms.keys().eq(&self.unreachable));
-        (meta.level >= LEVEL_SILENT && !is_recorded).then(|| MetaCommand::ReportSilent { stores: self.unreachable.clone(), now_ms })
+        (!is_recorded).then(|| MetaCommand::ReportSilent { stores: self.unreachable.clone(), now_ms })
     }
 
     /// Stores that have not answered for `timeout`, under this leader and earlier ones. Empty without a timeout.
@@ -74,8 +74,8 @@ mod tests {
     const MINUTE_MS: i64 = 60_000;
     const TIMEOUT: Option<Duration> = Some(Duration::from_secs(600));
 
-    fn cluster(level: u32) -> MetaState {
-        MetaState { level, ..founded(&["", "", ""]) }
+    fn cluster() -> MetaState {
+        MetaState { level: meta::LEVEL, ..founded(&["", "", ""]) }
     }
 
     /// The view of a leader that was elected five seconds before `minute`.
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn the_timeout_runs_on_across_leaders_and_restarts_when_the_store_answers() {
-        let mut meta = cluster(LEVEL_SILENT_SINCE);
+        let mut meta = cluster();
         assert!(lead(&mut meta, &[3], 1).is_empty());
         assert!(lead(&mut meta, &[2, 3], 10).is_empty());
         assert_eq!(lead(&mut meta, &[2, 3], 11), [3]);
@@ -113,20 +113,8 @@ mod tests {
     }
 
     #[test]
-    fn no_time_is_written_before_the_feature_level_allows_it() {
-        let mut meta = cluster(LEVEL_SILENT_SINCE - 1);
-        let command = new_leader(&[3], 1).report(&meta).unwrap();
-        assert_eq!(encode(&command)[1..], *br#"{"kind":"report_silent","stores":[3]}"#);
-        assert!(lead(&mut meta, &[3], 1).is_empty());
-        assert!(!String::from_utf8_lossy(&encode(&meta)).contains("silent_since"));
-        meta.level = LEVEL_SILENT_SINCE;
-        assert!(lead(&mut meta, &[3], 30).is_empty());
-        assert_eq!(lead(&mut meta, &[3], 40), [3]);
-    }
-
-    #[test]
     fn a_leader_times_out_a_store_by_its_own_clock_if_cluster_time_went_back() {
-        let mut meta = cluster(LEVEL_SILENT_SINCE);
+        let mut meta = cluster();
         lead(&mut meta, &[3], 1000);
         let silence = Silence { observed: [(3, Duration::from_secs(600))].into(), ..new_leader(&[3], 1) };
         assert_eq!(silence.timed_out(&meta, TIMEOUT), BTreeSet::from([3]));
@@ -134,7 +122,7 @@ mod tests {
 
     #[test]
     fn c5_a_provisional_jump_times_out_no_store() {
-        let mut meta = cluster(LEVEL_SILENT_SINCE);
+        let mut meta = cluster();
         lead(&mut meta, &[3], 1);
         let jumped = Silence { now_ms: Some(500_000 * MINUTE_MS), ..new_leader(&[3], 2) };
         assert!(jumped.timed_out(&meta, TIMEOUT).is_empty());

@@ -203,12 +203,6 @@ impl Settings {
         })
     }
 
-    /// Whether the settings have a field that needs [`meta::LEVEL_RULE_DEFAULTS`].
-    #[must_use]
-    pub fn has_rule_defaults(&self) -> bool {
-        self.redacted.global.evaluation_interval.is_some() || self.redacted.global.rule_query_offset.is_some()
-    }
-
     /// Returns the settings in the form that [`Settings::parse`] reads, with `<secret>` for each password.
     #[must_use]
     pub fn redacted(&self) -> impl Serialize + '_ {
@@ -307,7 +301,6 @@ mod tests {
     fn the_defaults_of_rule_groups_are_durations() {
         let settings = Settings::parse("global: {evaluation_interval: 15s, rule_query_offset: 1500ms}").unwrap();
         assert_eq!((settings.evaluation_interval_ms, settings.query_offset_ms), (Some(15_000), Some(1500)));
-        assert!(settings.has_rule_defaults() && !Settings::default().has_rule_defaults());
         assert_eq!(Settings::parse("global: {evaluation_interval: 0s}").unwrap().evaluation_interval_ms, None);
         assert!(Settings::parse("global: {rule_query_offset: soon}").unwrap_err().to_string().starts_with("rule_query_offset: "));
     }

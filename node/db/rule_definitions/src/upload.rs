@@ -5,14 +5,11 @@ use crate::RuleDefinitions;
 use alerting::rules::{FILE_BYTES_MAX, RuleFile};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use meta::LEVEL_MIMIR_RULES;
 use meta::quotas::Quotas;
 use std::collections::BTreeMap;
 
 /// Alloy joins a prefix and the namespace, name and UID of a Kubernetes resource.
 const NAME_BYTES_MAX: usize = 512;
-/// The limit before [`LEVEL_MIMIR_RULES`].
-const OLD_NAME_CHARS_MAX: usize = 128;
 
 /// A compiled rule takes about this much, and [`TEXT_COPIES`] times its text.
 const RULE_BYTES: u64 = 1536;
@@ -43,9 +40,6 @@ pub enum UploadError {
     /// An ARN cannot hold the name.
     #[error("1 to {NAME_BYTES_MAX} bytes, without control characters")]
     Name,
-    /// Some nodes take ARNs apart at every slash.
-    #[error("names with slashes or more than {OLD_NAME_CHARS_MAX} characters are available once every node is upgraded")]
-    NameNeedsUpgrade,
     /// The file is empty or too large.
     #[error("a rule file has 1 to {FILE_BYTES_MAX} bytes, but this one has {bytes}")]
     Size {
@@ -70,16 +64,13 @@ pub enum UploadError {
     Unavailable(#[from] LoadError),
 }
 
-/// Checks the name of a namespace in a cluster of the feature level `level`.
+/// Checks the name of a namespace.
 ///
 /// # Errors
 /// An ARN cannot hold the name.
-pub fn check_name(name: &str, level: u32) -> Result<(), UploadError> {
+pub fn check_name(name: &str) -> Result<(), UploadError> {
     if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.chars().any(char::is_control) {
         return Err(UploadError::Name);
-    }
-    if level < LEVEL_MIMIR_RULES && (name.contains('/') || name.chars().count() > OLD_NAME_CHARS_MAX) {
-        return Err(UploadError::NameNeedsUpgrade);
     }
     Ok(())
 }

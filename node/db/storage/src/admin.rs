@@ -231,7 +231,7 @@ pub async fn newest_sample(node: &Arc<StorageHandle>, workspace: &str) -> Result
     Ok(try_join_all(answers).await?.into_iter().filter_map(|reply| reply.newest_ms).max().unwrap_or(Timestamp::MIN))
 }
 
-/// Returns [`tsdb::Shard::election`] of a shard, behind a read barrier. Requires feature level 11.
+/// Returns [`tsdb::Shard::election`] of a shard, behind a read barrier.
 pub(crate) async fn ha_election(
     node: &Arc<StorageHandle>,
     workspace: &str,
@@ -242,7 +242,7 @@ pub(crate) async fn ha_election(
     Ok(ask_until(node, &asked, shard, Instant::now() + ELECTION_BUDGET).await?.ha_election)
 }
 
-/// Waits until all shards of a workspace have followed the removals that were decided before the call. Requires feature level 12.
+/// Waits until all shards of a workspace have followed the removals that were decided before the call.
 ///
 /// # Errors
 /// The first shard that has not followed in time. It follows as soon as it has a leader.

@@ -136,7 +136,7 @@ impl StorageHandle {
         self.query_memory.admit(self.query_memory.ticket(self.cluster().time().latest(), self.cluster().store_id().0, is_rule))
     }
 
-    /// Begins this node's part of a read of another node. An older version sends no ticket.
+    /// Begins this node's part of a read of another node. A read without a claim on memory has no ticket.
     #[must_use]
     pub fn admit_remote_read(&self, ticket: Option<Ticket>) -> Admission {
         ticket.map_or_else(|| self.admit_read(false), |ticket| self.query_memory.admit(ticket))

@@ -13,7 +13,7 @@ use cluster::meta_client::{MetaError, propose};
 use futures::future::{BoxFuture, join4};
 use meta::removal::{ChangeOrigin, Removal, RemovalCommand, RemovalState, Removed, SELECTORS_BYTES_MAX};
 use meta::state::WorkspaceRecord;
-use meta::{LEVEL_RETENTION_GRACE, LEVEL_UNDO, MetaCommand, MetaResponse, MetaState};
+use meta::{MetaCommand, MetaResponse, MetaState};
 use std::sync::Arc;
 use std::time::Duration;
 use tsdb::entry::Settlement;
@@ -40,7 +40,7 @@ pub async fn change(node: &ClusterHandle, id: &str, origin: ChangeOrigin, comman
     }
 }
 
-/// Deletes samples for a user. From feature level 12 on, the delete is listed first, and can be undone.
+/// Deletes samples for a user. The delete is listed first, and can be undone.
 ///
 /// # Errors
 /// See [`admin::delete_series`].
@@ -54,10 +54,6 @@ pub fn delete_series<'a>(
         selection.check()?;
         let Selection { matcher_sets, start_ms, end_ms } = selection;
         let removed = Removed::Series { selectors: selectors_text(selection), count: matcher_sets.len(), start_ms, end_ms };
-        if node.cluster().meta().get().level < LEVEL_UNDO {
-            tracing::warn!(workspace = id, author, change = describe(&removed), "samples are removed");
-            return admin::delete_series(node, id, selection, None).await;
-        }
         let origin = origin(node.cluster(), author);
         let at_ms = origin.now_ms;
         let workspace = change(node.cluster(), id, origin, RemovalCommand::Delete { removed: removed.clone() }).await?;
@@ -83,10 +79,8 @@ fn selectors_text(selection: Selection<'_>) -> String {
 /// See [`admin::clean_tombstones`].
 pub fn clean_tombstones<'a>(node: &'a Arc<StorageHandle>, id: &'a str, author: Option<String>) -> BoxFuture<'a, Result<(), AdminError>> {
     Box::pin(async move {
-        if node.cluster().meta().get().level >= LEVEL_UNDO {
-            change(node.cluster(), id, origin(node.cluster(), author), RemovalCommand::PurgeDeletes).await?;
-            admin::await_removals(node, id).await?;
-        }
+        change(node.cluster(), id, origin(node.cluster(), author), RemovalCommand::PurgeDeletes).await?;
+        admin::await_removals(node, id).await?;
         admin::clean_tombstones(node, id).await
     })
 }
@@ -129,8 +123,7 @@ pub(crate) fn has_followed(node: &StorageHandle, local: &LocalShard, meta_revisi
 
 /// Returns what keeps the expired days of a workspace from being dropped.
 pub(crate) fn expiry_delay(meta: &MetaState, workspace: &WorkspaceRecord, cold_grace: Duration) -> ExpiryDelay {
-    let has_grace = meta.level >= LEVEL_RETENTION_GRACE && meta.cold.is_some();
-    let cold_grace_ms = has_grace.then(|| i64::try_from(cold_grace.as_millis()).unwrap_or(i64::MAX));
+    let cold_grace_ms = meta.cold.is_some().then(|| i64::try_from(cold_grace.as_millis()).unwrap_or(i64::MAX));
     ExpiryDelay { cold_grace_ms, kept_retention_ms: workspace.kept_retention_ms() }
 }
 

@@ -38,7 +38,7 @@ fn message(kind: &str, settings: &str) -> Message {
     let text = format!("{{name: r, {kind}_configs: [{{{settings}}}]}}");
     let (node, mut findings) = (yaml::parse(text.as_bytes(), yaml::Dialect::Configuration).unwrap().root, Findings::default());
     let receiver = Receiver::parse(&node, &Global::parse(None, &mut findings).unwrap(), &mut findings).unwrap();
-    assert_eq!(Findings { refusal_until_upgrade: None, ..findings }, Findings::default());
+    assert_eq!(findings, Findings::default());
     let mut templates = TemplateSet::new();
     templates.add("default", DEFAULT_TEMPLATES).unwrap();
     let alert = Alert { labels: [("text".to_owned(), HOSTILE.to_owned())].into(), ..Alert::default() };

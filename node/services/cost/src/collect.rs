@@ -64,7 +64,7 @@ impl ReportInputs {
         })
     }
 
-    /// Measures the workspace, and returns the report with all metrics. The cluster must have the level [`meta::LEVEL_COST`].
+    /// Measures the workspace, and returns the report with all metrics.
     ///
     /// # Errors
     /// A shard does not answer, or the report needs too much memory.

@@ -11,7 +11,6 @@ use crate::client::Client;
 use crate::handle::LastError;
 use crate::response::{Failure, Verdict};
 use crate::search::Search;
-use meta::LEVEL_HELD_SERIES;
 use refusals::Refusals;
 use std::mem::take;
 use std::sync::Arc;
@@ -152,7 +151,7 @@ impl<'a> Delivery<'a> {
         let client = self.client;
         let budget = SearchBudget::new(&client.search_budget, is_suspect || may_repeat || is_retry);
         let failed = Search { delivery: self, budget }.run(rejected).await?;
-        if is_server_error && client.node.metadata.view().get().level >= LEVEL_HELD_SERIES {
+        if is_server_error {
             return self.hold_back(failed).await;
         }
         Some(failed)

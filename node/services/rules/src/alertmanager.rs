@@ -84,7 +84,7 @@ pub enum Request {
         id: Option<String>,
         /// The content, which has passed [`Silence::validate`].
         silence: Silence,
-        /// The silence to edit must have one of these versions. Sent from feature level 9 on.
+        /// The silence to edit must have one of these versions.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         expected: Option<Vec<u64>>,
     },

@@ -15,7 +15,7 @@ use meta::backup::Task;
 use meta::built_in_alerts::{TAG, digest, is_unchanged};
 use meta::content::BUILT_IN_NAMESPACE as NAMESPACE;
 use meta::service::{DefinitionVersion, ServiceCommand};
-use meta::{LEVEL_RULER, MetaCommand, MetaResponse, MetaState};
+use meta::{MetaCommand, MetaResponse, MetaState};
 use model::WorkspaceId;
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,7 +66,7 @@ async fn take_step(node: &RulesHandle, wanted: Option<&str>) -> Result<Duration,
 fn next_step(meta: &MetaState, wanted: Option<&str>) -> Option<ServiceCommand> {
     // A restore replaces the tags and the namespaces in separate steps.
     let is_restoring = meta.backup.running().is_some_and(|job| matches!(job.task, Task::Restore(_)));
-    let system = meta.workspaces.get(WorkspaceId::SYSTEM).filter(|_| meta.level >= LEVEL_RULER && !is_restoring)?;
+    let system = meta.workspaces.get(WorkspaceId::SYSTEM).filter(|_| !is_restoring)?;
     let (stored, recorded) = (system.service.rules.get(NAMESPACE), system.tags.get(TAG));
     let swap = || ServiceCommand::SwapNamespace {
         name: NAMESPACE.to_owned(),
@@ -92,7 +92,7 @@ mod tests {
 
     fn cluster() -> MetaState {
         let mut meta = testing::founded(&["", "", ""]);
-        meta.level = LEVEL_RULER;
+        meta.level = meta::LEVEL;
         testing::workspace(&mut meta, WorkspaceId::SYSTEM, 1);
         meta
     }
@@ -119,9 +119,6 @@ mod tests {
     #[test]
     fn unchanged_rules_follow_the_binary_and_the_setting() {
         let mut meta = cluster();
-        meta.level -= 1;
-        assert_eq!(settle(&mut meta, Some("v1")), None, "older nodes cannot read the command");
-        meta.level += 1;
         for wanted in [Some("v1"), Some("v2"), Some("v1"), None, Some("v2")] {
             assert_eq!(settle(&mut meta, wanted), wanted);
             assert!(!has_user_rules(&meta.workspaces[WorkspaceId::SYSTEM]));

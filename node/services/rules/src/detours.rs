@@ -30,12 +30,7 @@ impl<K: Ord> Detours<K> {
     /// Passes the attempts from `failed` to the node with the next ID.
     pub(crate) fn pass_on(&self, node: &RulesHandle, key: K, failed: StoreId) {
         let meta = node.metadata.view().get();
-        let usable = meta
-            .stores
-            .keys()
-            .copied()
-            .map(StoreId)
-            .filter(|store| meta.level >= meta::LEVEL_RELAYED_NOTIFICATIONS && node.peers.health().may_relay(*store));
+        let usable = meta.stores.keys().copied().map(StoreId).filter(|store| node.peers.health().may_relay(*store));
         if let Some(next) = usable.min_by_key(|store| (*store <= failed, *store)) {
             self.pass_to(key, next);
         }

@@ -5,7 +5,7 @@ mod provisioner;
 pub(crate) use provisioner::{File, Found, Provisioner};
 
 use crate::definitions::Problem;
-use crate::owned_rules::{ChangeError, problem};
+use crate::owned_rules::problem;
 use crate::rpc::{Message, ask_leader};
 use crate::{ScraperHandle, file, monitors};
 use base::task::isolated;
@@ -48,10 +48,6 @@ pub fn problems<'a>(node: &'a ScraperHandle, workspace: &'a str) -> BoxFuture<'a
         let mut problems = Vec::new();
         for (kind, subject) in [(OriginKind::File, DIRECTORY_SETTING), (OriginKind::ConfigMap, "ConfigMaps")] {
             if !is_read_only(node, workspace, kind) {
-                continue;
-            }
-            if node.metadata.view().get().level < documents::LEVEL_ATTACHMENTS {
-                problems.push(problem(subject, ChangeError::NeedsUpgrade));
                 continue;
             }
             match ask_leader::<Option<Vec<Problem>>>(node, workspace, &Message::DashboardProblems(kind)).await {
@@ -99,9 +95,7 @@ async fn follow_while_leading(node: Arc<ScraperHandle>, workspace: String, kind:
             if round == QUIET_ROUNDS {
                 tracing::warn!(workspace, "dashboards are configured for a workspace that does not exist");
             }
-        } else if node.metadata.view().get().level >= documents::LEVEL_ATTACHMENTS
-            && let Err(error) = node.messenger.ensure_control_group(&workspace).await
-        {
+        } else if let Err(error) = node.messenger.ensure_control_group(&workspace).await {
             tracing::debug!(workspace, %error, "cannot assign a control group for dashboards");
         }
         tokio::time::sleep(ROUND).await;

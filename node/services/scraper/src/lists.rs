@@ -26,7 +26,6 @@ pub(crate) struct Announcement {
     /// The workspaces whose spooled scrapes should be written before newer ones, each with the start of its outage.
     #[serde(default)]
     pub(crate) spooled_since_ms: BTreeMap<String, i64>,
-    /// Empty before feature level 11, because all nodes must compute the same owners.
     #[serde(default)]
     pub(crate) missing_routes: MissingRoutes,
 }

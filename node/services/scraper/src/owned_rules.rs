@@ -32,8 +32,6 @@ pub(crate) enum ChangeError {
     NoWorkspace { id: String },
     #[error("nothing is changed while a restore runs")]
     Restoring,
-    #[error("this is available once every node is upgraded")]
-    NeedsUpgrade,
     #[error("{reason}")]
     Refused { reason: String },
     #[error("the namespace exists and does not have the tag {OWNER_TAG}={owner}; delete it, or choose another name")]
@@ -155,7 +153,7 @@ fn has_content(namespace: &Definition, data: &str) -> bool {
 
 async fn take(node: &ScraperHandle, workspace: &str, owner: &str, name: &str, step: Step) -> Result<(), ChangeError> {
     if let Step::Create { data, .. } | Step::Replace { data, .. } = &step {
-        check_name(name, node.metadata.view().get().level)?;
+        check_name(name)?;
         check_sources(&upload::check(&node.rule_definitions, workspace, name, data).await?)?;
     }
     let swap = |stored, data| ServiceCommand::SwapNamespace { name: name.to_owned(), expected: Some(stored), data };
@@ -177,9 +175,8 @@ async fn take(node: &ScraperHandle, workspace: &str, owner: &str, name: &str, st
     Ok(())
 }
 
-pub(crate) fn check_name(name: &str, level: u32) -> Result<(), ChangeError> {
-    upload::check_name(name, level)
-        .map_err(|error| if matches!(error, UploadError::Name) { ChangeError::Name(error) } else { error.into() })
+pub(crate) fn check_name(name: &str) -> Result<(), ChangeError> {
+    upload::check_name(name).map_err(ChangeError::Name)
 }
 
 /// Refuses groups that read other workspaces: a file or an object has no principal whose permissions could be checked.
@@ -195,9 +192,6 @@ pub(crate) async fn newest_record(node: &ScraperHandle, workspace: &str) -> Resu
 }
 
 pub(crate) fn check_changeable(meta: &MetaState) -> Result<(), ChangeError> {
-    if meta.level < meta::LEVEL_RULE_DEFAULTS {
-        return Err(ChangeError::NeedsUpgrade);
-    }
     // A restore replaces tags, settings and namespaces in separate steps.
     if meta.backup.running().is_some_and(|job| matches!(job.task, Task::Restore(_))) { Err(ChangeError::Restoring) } else { Ok(()) }
 }

@@ -37,9 +37,6 @@ pub(crate) struct ListedTarget<'a> {
 impl ListedTarget<'_> {
     /// Returns another node that connects to it, if this node does not.
     pub(crate) async fn other_route(self, node: &ScraperHandle) -> Option<StoreId> {
-        if node.metadata.view().get().level < meta::LEVEL_OUTAGES {
-            return None;
-        }
         let mut others = node.lists.reachable(node);
         others.shuffle(&mut rand::rng());
         others.sort_by_key(|other| other.missing_routes.affects_all);

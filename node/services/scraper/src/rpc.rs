@@ -30,11 +30,11 @@ pub(crate) enum Message {
     Report(Filter),
     /// A page of `Outcomes`, from this target hash on.
     Outcomes(Filter, u64),
-    /// The problems that the leader has found in the dashboards of an origin, if it has read them. Sent from feature level 10 on.
+    /// The problems that the leader has found in the dashboards of an origin, if it has read them.
     DashboardProblems(OriginKind),
-    /// Whether the receiver connects to a target within this time, if it can tell. Sent from feature level 11 on.
+    /// Whether the receiver connects to a target within this time, if it can tell.
     Probe(TargetKey, Duration),
-    /// Nothing, once the receiver has written its waiting scrapes. Sent from feature level 12 on.
+    /// Nothing, once the receiver has written its waiting scrapes.
     Flush,
 }
 

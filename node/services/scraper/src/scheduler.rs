@@ -138,8 +138,9 @@ impl Ticker {
         // Right after a pause of this process, all others seem unreachable.
         if std::mem::replace(&mut self.had_stalled, has_stalled) || !has_stalled || workspaces.is_empty() {
             self.others = fit_others(node);
-            let can_share = node.metadata.view().get().level >= meta::LEVEL_OUTAGES;
-            self.is_minority = can_share && self.others.is_empty() && node.metadata.time().now().is_err();
+            // A node that has not loaded the meta state knows no other node and no time either.
+            let is_loaded = node.metadata.view().get().is_at_floor();
+            self.is_minority = is_loaded && self.others.is_empty() && node.metadata.time().now().is_err();
             if self.is_minority {
                 self.others = node.lists.reachable(node);
             }

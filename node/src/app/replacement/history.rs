@@ -12,7 +12,7 @@ use cluster::meta_client::{MetaError, propose};
 use meta::removal::RemovalCommand;
 use meta::retention::DAY_MS;
 use meta::service::ServiceCommand;
-use meta::{LEVEL_UNDO, MetaCommand, MetaResponse};
+use meta::{MetaCommand, MetaResponse};
 use model::Timestamp;
 use model::time::format_time;
 use rules::ImportedHistory;
@@ -105,15 +105,12 @@ pub(super) async fn apply_settings(node: &ApiHandle, replacement: &Replacement) 
         }
     };
     let limits = &workspace.record.limits;
-    let is_reported = node.cluster().meta().get().level >= LEVEL_UNDO;
-    // Another node may have a longer flag, so only a report can lower the retention.
-    let raised_ms = replacement.retention_ms.filter(|flag_ms| !is_reported && *flag_ms > limits.retention_ms);
     // The node's own scrapes can arrive out of order after an outage, so the file only extends the default window.
     let default_window_ms = model::time::millis(node.cluster().config().limits.out_of_order_window);
     let window_ms = replacement.out_of_order_window_ms.map_or(limits.out_of_order_window_ms, |ms| ms.max(default_window_ms));
-    if raised_ms.is_some() || window_ms != limits.out_of_order_window_ms {
+    if window_ms != limits.out_of_order_window_ms {
         let command = ServiceCommand::Configure {
-            retention_ms: raised_ms,
+            retention_ms: None,
             out_of_order_window_ms: Some(window_ms),
             late_window_ms: None,
             rule_query_offset_s: None,
@@ -121,8 +118,7 @@ pub(super) async fn apply_settings(node: &ApiHandle, replacement: &Replacement) 
         };
         configure(node, id, command, now_ms).await?;
     }
-    let reported_ms = if is_reported { Some(report_retention(node, replacement).await?) } else { None };
-    Ok(reported_ms.or(raised_ms).unwrap_or(limits.retention_ms))
+    Ok(report_retention(node, replacement).await?)
 }
 
 /// Tells the cluster this node's retention flag, and returns the retention that applies.
@@ -133,19 +129,17 @@ async fn report_retention(node: &ApiHandle, replacement: &Replacement) -> Result
     Ok(removals::change(cluster, &cluster.config().scrape.workspace, origin, command).await?.limits.retention_ms)
 }
 
-/// Reports the retention flag as soon as the cluster can take it, unless it has it already.
-pub(super) async fn report_retention_after_upgrade(node: &ApiHandle, replacement: &Replacement) {
+/// Repeats the report of the retention flag until the cluster has it or refuses it.
+pub(super) async fn ensure_retention_reported(node: &ApiHandle, replacement: &Replacement) {
     loop {
         let meta = node.cluster().meta().get();
         let Some(workspace) = meta.workspaces.get(&node.cluster().config().scrape.workspace) else { return };
         if meta.retention_flags(workspace).get(&node.cluster().store_id().0).copied() == replacement.retention_ms {
             return;
         }
-        if meta.level >= LEVEL_UNDO {
-            match report_retention(node, replacement).await {
-                Ok(_) | Err(AdminError::Refused { .. }) => return,
-                Err(error) => tracing::warn!(%error, "the retention flag is not applied yet"),
-            }
+        match report_retention(node, replacement).await {
+            Ok(_) | Err(AdminError::Refused { .. }) => return,
+            Err(error) => tracing::warn!(%error, "the retention flag is not applied yet"),
         }
         tokio::time::sleep(REPORT_PAUSE).await;
     }

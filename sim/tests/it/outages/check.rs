@@ -51,8 +51,6 @@ pub(super) struct Run {
     pub(super) times: Range<i64>,
     pub(super) recorded: Vec<RawSeries>,
     pub(super) incidents: Incidents,
-    /// False if the cluster ran at an earlier feature level, where a new leader does not make up for a wait.
-    pub(super) is_upgraded: bool,
 }
 
 struct References<'a> {
@@ -78,14 +76,7 @@ impl Run {
         faults.extend(references.ideal.recorded.keys().flat_map(|series| self.faults_of_series(series, &references)));
         let unknown = self.recorded.iter().filter(|series| !references.ideal.recorded.contains_key(&series.labels));
         faults.extend(unknown.map(|series| format!("{} is recorded", series.labels)));
-        assert!(
-            faults.is_empty(),
-            "{} faults with the outages {}, upgraded: {}\n{}",
-            faults.len(),
-            self.show(&self.outages),
-            self.is_upgraded,
-            faults.join("\n")
-        );
+        assert!(faults.is_empty(), "{} faults with the outages {}\n{}", faults.len(), self.show(&self.outages), faults.join("\n"));
     }
 
     /// Shows times as seconds since the creation of the rules.
@@ -102,8 +93,7 @@ impl Run {
         let bounds = Bounds::of(alert, &self.rules, &self.inputs, &self.outages);
         let own = self.incidents.of(alert);
         let [ideal, plain, patient] = [&references.ideal, &references.plain, &references.patient].map(|one| one.incidents.of(alert));
-        let is_complete =
-            self.is_upgraded && bounds.is_complete(self.times.end) && !self.outages.iter().any(|outage| self.is_forgotten(outage.start));
+        let is_complete = bounds.is_complete(self.times.end) && !self.outages.iter().any(|outage| self.is_forgotten(outage.start));
         let [resumed, eager, belated] = references.doubtful.each_ref().map(|one| one.incidents.of(alert));
         let allowed = if is_complete { ideal.to_vec() } else { [ideal, plain, patient, resumed, eager, belated].concat() };
         let mut faults = Vec::new();
@@ -113,8 +103,8 @@ impl Run {
             let paged_ms = plain.iter().map(|plain| plain.start).find(|start_ms| seen.contains(start_ms));
             let due_ms = if is_complete { Some(incident.start) } else { paged_ms };
             let deadline_ms = due_ms.map_or(NEVER, |due_ms| bounds.deadline_ms(due_ms));
-            // Before the upgrade, an incident that ends during a wait may not be paged. Nor may one that is shorter than a steady lag.
-            let may_be_lost = (!self.is_upgraded && incident.end < deadline_ms || incident.end - incident.start < bounds.lag_ms() / 2)
+            // An incident that is shorter than a steady lag may not be paged.
+            let may_be_lost = incident.end - incident.start < bounds.lag_ms() / 2
                 && self.outages.iter().any(|outage| outage.start < deadline_ms && incident.start < bounds.deadline_ms(outage.end));
             if deadline_ms < self.times.end && !may_be_lost && !own.iter().any(|own| own.start <= deadline_ms && own.end > incident.start) {
                 fault("lost or late page", incident.start);
@@ -161,7 +151,7 @@ impl Run {
     /// change it.
     fn faults_of_series(&self, series: &Labels, references: &References<'_>) -> Option<String> {
         let bounds = Bounds::of(series, &self.rules, &self.inputs, &self.outages);
-        let is_complete = self.is_upgraded && bounds.is_complete(self.times.end);
+        let is_complete = bounds.is_complete(self.times.end);
         // Without an offset, a slot precedes the samples that are on their way.
         let has_offset = self.rules["main"].iter().flat_map(|group| &group.rules).any(|rule| rule.name == series.metric_name());
         let own = self.recorded.iter().find(|own| own.labels == *series);
@@ -185,7 +175,7 @@ impl Run {
                     own == ideal || !has_offset && own.is_some() && own == plain || own.is_none() && self.is_forgotten(time_ms + 15_000)
                 }
                 false if is_down => own.is_none() || !(is_inside && bounds.is_unfilled(time_ms)),
-                false => own == plain || plain != patient || own.is_none() && !self.is_upgraded,
+                false => own == plain || plain != patient,
             };
             let second = (time_ms - self.times.start) / 1000;
             faults.extend((!is_right).then(|| format!("{own:?} at {second} (ideal {ideal:?}, plain {plain:?}, patient {patient:?})")));

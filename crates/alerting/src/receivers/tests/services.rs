@@ -1,9 +1,6 @@
 //! Mattermost, Rocket.Chat, Webex, Pushover, VictorOps and incident.io.
 
 use super::*;
-use crate::alertmanager::definition::{Definition, needs_upgrade, wrap};
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 
 const MATTERMOST: &str = "webhook_url: 'http://h/hooks/hunter2'";
 const ROCKETCHAT: &str = "token: hunter2, token_id: user-id";
@@ -210,22 +207,6 @@ fn settings_that_alertmanager_rejects_are_rejected() {
         let error = parse(kind, &settings).unwrap_err().to_string();
         assert!(error.starts_with(&format!("line 4: {want}")), "{error}");
     }
-}
-
-#[test]
-fn only_a_definition_with_a_newer_integration_needs_upgraded_nodes() {
-    let check = |global: &str, receiver: &str| {
-        let text =
-            wrap(&format!("global: {{{global}}}\nroute: {{receiver: r}}\nreceivers: [{{name: r}}, {{name: unused, {receiver}}}]\n"), &[]);
-        let refusal = Definition::parse_new(text.as_bytes()).unwrap().refusal_until_upgrade;
-        assert_eq!(needs_upgrade(&BASE64_STANDARD.encode(text)), refusal.is_some());
-        refusal.map(|refusal| refusal.to_string())
-    };
-    for (kind, settings) in ALL {
-        let want = format!("line 3: {kind}_configs is not supported: not all nodes are upgraded yet");
-        assert_eq!(check("", &format!("{kind}_configs: [{{{settings}}}]")), Some(want));
-    }
-    assert_eq!(check("victorops_api_key: k, rocketchat_token: [t], webex_api_url: 'http://h/'", "webex_configs: []"), None);
 }
 
 #[test]

@@ -434,16 +434,6 @@ fn a_scraper_needs_its_source_and_unrestricted_writes_and_shows_its_configuratio
 }
 
 #[test]
-fn a_policy_can_name_the_action_for_sources_once_every_node_knows_it() {
-    for (action, is_new) in [("flotilla:UseScrapeSource", true), ("flotilla:use*", true), ("flotilla:*", false), ("eks:List*", false)] {
-        let policy = PolicyDocument::parse(PolicyKind::Identity, &document(&[allow(&[action])])).unwrap();
-        let accepted =
-            [meta::LEVEL_SCRAPERS - 1, meta::LEVEL_SCRAPERS].map(|level| crate::access::admin::check_level(level, &policy).is_ok());
-        assert_eq!(accepted, [!is_new, true], "{action}");
-    }
-}
-
-#[test]
 fn diagnostics_need_an_administrator_or_the_full_name_of_their_action() {
     let all = allow(&["flotilla:*"]);
     let reads = [allow(&["flotilla:Read*"])];

@@ -33,7 +33,6 @@ pub(super) struct Queue {
     queued: Ticket,
     /// The batch that is being sent, until the meta group has it.
     sending: Option<Sending>,
-    batches: u64,
     folded: BTreeMap<Caller, BTreeMap<String, Record>>,
     folded_since: Option<Duration>,
     allowances: BTreeMap<Caller, Allowance>,
@@ -41,8 +40,6 @@ pub(super) struct Queue {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Sending {
-    /// Counts the batches of this process, from 1.
-    pub(super) number: u64,
     pub(super) records: Vec<Record>,
     /// The ticket of the last record.
     last: Ticket,
@@ -134,8 +131,7 @@ impl Queue {
                 return None;
             }
             let records = self.waiting.drain(..count).map(|(_, record)| record).collect();
-            self.batches += 1;
-            self.sending = Some(Sending { number: self.batches, records, last: self.queued - self.waiting.len() as u64, since: now });
+            self.sending = Some(Sending { records, last: self.queued - self.waiting.len() as u64, since: now });
         }
         self.sending.clone()
     }
@@ -223,7 +219,7 @@ mod tests {
         assert_eq!((queue.next(FOLDED_FOR), queue.delay(FOLDED_FOR)), (Some(batch), FOLDED_FOR));
         assert_eq!(queue.done(), Some(first));
         let batch = queue.next(ZERO).unwrap();
-        assert_eq!((batch.number, batch.records.len()), (2, 1));
+        assert_eq!(batch.records.len(), 1);
         assert_eq!((queue.done(), queue.next(ZERO)), (Some(second), None));
     }
 

@@ -11,8 +11,6 @@ use axum::response::{IntoResponse, Response};
 pub(super) enum SignInError {
     #[error("access control is off, so there are no sessions")]
     NoAccessControl,
-    #[error("sessions are available once every node is upgraded")]
-    NotUpgraded,
     #[error("single sign-on is not configured; set --auth.sso-issuer")]
     NotConfigured,
     #[error("the request has no session")]
@@ -43,9 +41,7 @@ impl SignInError {
             Self::Provider(ProviderError::Rejected { .. }) => "IDPRejectedClaim",
             Self::Provider(_) => "IDPCommunicationError",
             Self::Ticket | Self::NoRole { .. } | Self::Begin(BeginError::NotTrusted) => "AccessDenied",
-            Self::NotUpgraded | Self::NotEnded { .. } | Self::Begin(BeginError::Seal(_)) | Self::Refused(Refusal::Busy(_)) => {
-                "ServiceUnavailable"
-            }
+            Self::NotEnded { .. } | Self::Begin(BeginError::Seal(_)) | Self::Refused(Refusal::Busy(_)) => "ServiceUnavailable",
             _ => "ValidationError",
         }
     }
@@ -63,7 +59,7 @@ impl IntoResponse for SignInError {
             | Self::Ticket
             | Self::NoRole { .. }
             | Self::Begin(BeginError::NotTrusted) => return Refusal::Denied(self.to_string()).into_response(),
-            Self::NotUpgraded | Self::NotEnded { .. } | Self::Provider(_) | Self::Begin(BeginError::Seal(_)) => ErrorType::Unavailable,
+            Self::NotEnded { .. } | Self::Provider(_) | Self::Begin(BeginError::Seal(_)) => ErrorType::Unavailable,
         };
         ApiError::new(kind, self).into_response()
     }

@@ -1,20 +1,18 @@
 //! `ingest-rules/status` of a workspace: the series that HA deduplication drops because the elected replica does not send them.
 
-use super::{ensure_level, unavailable};
+use super::unavailable;
 use crate::ApiHandle;
 use crate::admin::rule_lists;
 use crate::http::error::{ApiError, ErrorType};
 use api_types::workspace::{HaUnmatchedSeries, IngestStatus};
 use axum::response::Response;
 use limits::usage::{self, UsageError};
-use meta::LEVEL_WRITE_RULES_V5;
 use serde_json::json;
 
 const EXAMPLES_MAX: usize = 50;
 
-/// Asks the leaders of all shards. Fails with 503 if one does not answer, or while some nodes have an older binary.
+/// Asks the leaders of all shards. Fails with 503 if one does not answer.
 pub(super) async fn show(node: &ApiHandle, id: &str) -> Result<Response, ApiError> {
-    ensure_level(node, LEVEL_WRITE_RULES_V5)?;
     let usage = usage::of(node.limits(), id).await.map_err(|error| match error {
         UsageError::NoWorkspace(_) => ApiError::new(ErrorType::NotFound, error),
         UsageError::Meta(_) | UsageError::Shards(_) => unavailable(error),

@@ -94,17 +94,12 @@ pub(super) fn check_group(precondition: &Precondition, name: &str, known: Option
 }
 
 /// Parses a group that is about to be stored. The inner error is the response to a caller who may not store it.
-pub(super) async fn admit_group(
-    node: &ApiHandle,
-    id: &str,
-    granted: &Granted,
-    body: Bytes,
-) -> Result<Result<RuleGroup, Response>, ApiError> {
+pub(super) async fn admit_group(node: &ApiHandle, granted: &Granted, body: Bytes) -> Result<Result<RuleGroup, Response>, ApiError> {
     let options = node.cluster().config().query.parser_options();
     let parsed = node.cluster().compute(move || parse_group(&body, &|text| check_expr(text, options))).await.map_err(unavailable)?;
     let group = parsed.map_err(ApiError::bad_data)?;
     // The other groups of the namespace were admitted when they were stored.
-    if let Err(rejection) = sources::admit(node, granted, id, std::slice::from_ref(&group)).await {
+    if let Err(rejection) = sources::admit(node, granted, std::slice::from_ref(&group)).await {
         return rejection.into_result().map(Err).map_err(control_error);
     }
     Ok(Ok(group))
@@ -124,13 +119,13 @@ pub(super) async fn put_group(
     body: Bytes,
     precondition: Precondition,
 ) -> Result<Response, ApiError> {
-    check_name(namespace, node.cluster().meta().get().level).map_err(control_error)?;
+    check_name(namespace).map_err(control_error)?;
     let options = node.cluster().config().query.parser_options();
-    let group = match admit_group(node, id, granted, body).await? {
+    let group = match admit_group(node, granted, body).await? {
         Ok(group) => group,
         Err(denial) => return Ok(denial),
     };
-    let editor = Editor::new(node, granted, std::slice::from_ref(&group));
+    let editor = Editor::new(granted, std::slice::from_ref(&group));
     let put = move |stored: Stored| {
         let mut groups = groups_of(stored.map_err(unavailable)?.as_ref(), options)?;
         let known = groups.iter_mut().find(|known| known.name == group.name);
@@ -156,7 +151,7 @@ pub(super) async fn put_file(
     body: Bytes,
     precondition: Precondition,
 ) -> Result<Response, ApiError> {
-    check_name(namespace, node.cluster().meta().get().level).map_err(control_error)?;
+    check_name(namespace).map_err(control_error)?;
     edit(node, id, namespace, Origin::File(granted), &precondition, move |_| Ok(Some(STANDARD.encode(&body)))).await
 }
 
@@ -213,16 +208,16 @@ async fn edit(
         let editor = match origin {
             Origin::Groups(editor) => editor,
             Origin::File(granted) => {
-                if let Err(rejection) = sources::admit(node, granted, id, &file.groups).await {
+                if let Err(rejection) = sources::admit(node, granted, &file.groups).await {
                     return rejection.into_result().map_err(control_error);
                 }
-                &Editor::new(node, granted, &file.groups)
+                &Editor::new(granted, &file.groups)
             }
         };
         let mut notes = Notes { warnings: file.warnings, is_reverted: false };
         notes.add_edit(node.scraper(), &workspace.record, name, data.as_deref());
         let swap = ServiceCommand::SwapNamespace { name: name.to_owned(), expected, data };
-        let command = editor.sign(node, swap, name, vec![(name.to_owned(), sources::of(&file.groups))]);
+        let command = editor.sign(swap, name, vec![(name.to_owned(), sources::of(&file.groups))]);
         if change(node, id, command, None).await? {
             propagation::wait(node.cluster()).await;
             return Ok(accepted(&notes));

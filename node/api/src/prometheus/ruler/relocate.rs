@@ -5,7 +5,6 @@ use super::{accepted, change, control_error, newest_workspace, unavailable};
 use crate::ApiHandle;
 use crate::access::subject::Subject;
 use crate::access::{Granted, Refusal};
-use crate::admin::limits_api::ensure_level;
 use crate::amp::rules::{check_name, check_together};
 use crate::amp::sources::{self, Editor};
 use crate::http::error::ApiError;
@@ -15,7 +14,6 @@ use auth::Action;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use cluster::{contents, propagation};
-use meta::LEVEL_CONDITIONAL;
 use meta::precondition::Precondition;
 use meta::service::{DefinitionVersion, ServiceCommand};
 use scraper::owned_rules::Notes;
@@ -77,18 +75,17 @@ impl Move {
 
 /// Moves a group, and starts again if another edit of its namespaces came in between. `body` is the group as it is to be stored.
 pub(super) async fn answer(node: &ApiHandle, id: &str, granted: &Granted, asked: Move, body: Bytes) -> Result<Response, ApiError> {
-    check_name(&asked.target, node.cluster().meta().get().level).map_err(control_error)?;
-    if asked.source != asked.target {
-        if let Err(refusal) = asked.authorize(node, granted) {
-            return Ok(refusal.into_response());
-        }
-        ensure_level(node, LEVEL_CONDITIONAL)?;
+    check_name(&asked.target).map_err(control_error)?;
+    if asked.source != asked.target
+        && let Err(refusal) = asked.authorize(node, granted)
+    {
+        return Ok(refusal.into_response());
     }
-    let group = match admit_group(node, id, granted, body).await? {
+    let group = match admit_group(node, granted, body).await? {
         Ok(group) => Arc::new(group),
         Err(denial) => return Ok(denial),
     };
-    let editor = Editor::new(node, granted, std::slice::from_ref(&*group));
+    let editor = Editor::new(granted, std::slice::from_ref(&*group));
     let (asked, began) = (Arc::new(asked), Instant::now());
     loop {
         if let Some(notes) = attempt(node, id, &editor, Arc::clone(&asked), Arc::clone(&group)).await? {
@@ -126,6 +123,6 @@ async fn attempt(node: &ApiHandle, id: &str, editor: &Editor, asked: Arc<Move>, 
         commands.push(ServiceCommand::SwapNamespace { name, expected: known.map(DefinitionVersion::from), data });
     }
     let command = if commands.len() == 1 { commands.remove(0) } else { ServiceCommand::Batch { commands } };
-    let command = editor.sign(node, command, &target, read);
+    let command = editor.sign(command, &target, read);
     Ok(change(node, id, command, None).await?.then_some(notes))
 }

@@ -3,14 +3,12 @@
 use super::{accepted, change, no_workspace, success, unavailable};
 use crate::ApiHandle;
 use crate::access::condition;
-use crate::admin::limits_api::ensure_level;
 use crate::http::error::ApiError;
 use crate::http::respond;
 use axum::response::Response;
 use bytes::Bytes;
 use cluster::meta_client::newest;
 use cluster::propagation;
-use meta::LEVEL_RULE_DEFAULTS;
 use meta::conditional::{Expectation, Part};
 use meta::service::ServiceCommand;
 use query::federation::Federation;
@@ -42,7 +40,7 @@ pub(super) async fn get(node: &ApiHandle, id: &str) -> Result<Response, ApiError
     let settings = settings::of_record(node.rule_definitions(), meta.workspaces.get(id).ok_or_else(|| no_workspace(id))?)
         .await
         .map_err(unavailable)?;
-    let version = condition::version(&meta, &Part::RuleSettings(id.to_owned()));
+    let version = meta.version_of(&Part::RuleSettings(id.to_owned()));
     Ok(condition::tagged(respond::json(success(settings.redacted())), version))
 }
 
@@ -50,13 +48,10 @@ pub(super) async fn get(node: &ApiHandle, id: &str) -> Result<Response, ApiError
 pub(super) async fn put(node: &ApiHandle, id: &str, body: Bytes, expectation: Option<Expectation>) -> Result<Response, ApiError> {
     let validate = move || {
         let text = yaml::decode(&body).map_err(ApiError::bad_data)?.to_string();
-        let settings = Settings::parse(&text).map_err(ApiError::bad_data)?;
-        Ok::<_, ApiError>(((!text.trim().is_empty()).then_some(text), settings.has_rule_defaults()))
+        Settings::parse(&text).map_err(ApiError::bad_data)?;
+        Ok::<_, ApiError>((!text.trim().is_empty()).then_some(text))
     };
-    let (text, has_rule_defaults) = node.cluster().compute(validate).await.map_err(unavailable)??;
-    if has_rule_defaults {
-        ensure_level(node, LEVEL_RULE_DEFAULTS)?;
-    }
+    let text = node.cluster().compute(validate).await.map_err(unavailable)??;
     let command = ServiceCommand::PutRuleSettings { text };
     let is_reverted = reverts_settings(node.scraper(), id, &command);
     change(node, id, command, expectation).await?;

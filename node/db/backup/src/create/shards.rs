@@ -34,9 +34,7 @@ pub(super) async fn wait(attempt: &Attempt) -> Result<(Arc<MetaState>, Job)> {
         let blocked: Option<Vec<String>> = pending.iter().map(|(shard, _)| without_majority(&meta, &overview, *shard)).collect();
         blocked_since = blocked.as_ref().and(blocked_since.or_else(|| Some(Instant::now())));
         let reasons = match blocked {
-            Some(reasons) if attempt.has_catalog() && blocked_since.is_some_and(|at| at.elapsed() >= unavailable_timeout(attempt)) => {
-                reasons
-            }
+            Some(reasons) if blocked_since.is_some_and(|at| at.elapsed() >= unavailable_timeout(attempt)) => reasons,
             _ if updated.1.elapsed() >= STALL_MAX => pending.iter().map(|(shard, _)| stalled(&job, *shard)).collect(),
             _ => Vec::new(),
         };

@@ -5,7 +5,6 @@ use super::request::has_series;
 use super::{Restoration, choice, retention};
 use crate::archive;
 use crate::error::{BackupError, Result};
-use meta::LEVEL_GAPS;
 use meta::backup::{BackupCommand, LeftOut};
 use meta::gap::{Gap, GapCause};
 use meta::state::WorkspaceRecord;
@@ -15,19 +14,10 @@ use model::Timestamp;
 const NAMED_MAX: usize = 10;
 
 impl Restoration<'_> {
-    fn can_record(&self) -> bool {
-        self.attempt.node.cluster().meta().get().level >= LEVEL_GAPS
-    }
-
-    pub(super) fn ensure_can_record(&self) -> Result<()> {
-        let reason = "the backup is incomplete, and can be restored once every node is upgraded";
-        if self.can_record() { Ok(()) } else { Err(BackupError::unavailable(reason)) }
-    }
-
     /// Turns the failure of a workspace's key into `None`, and leaves the workspace out. Other errors stay.
     pub(super) async fn unless_locked<T>(&mut self, id: &str, result: Result<T>) -> Result<Option<T>> {
         match result {
-            Err(error @ BackupError::Key { .. }) if self.parameters.workspace.is_none() && self.can_record() => {
+            Err(error @ BackupError::Key { .. }) if self.parameters.workspace.is_none() => {
                 self.leave_out(id, format!("{error}; once the key is available, continue with `flotilla ctl backup resume`")).await?;
                 Ok(None)
             }
@@ -41,7 +31,6 @@ impl Restoration<'_> {
         if manifest.left_out.is_empty() || self.parameters.workspace.is_some() {
             return Ok(());
         }
-        self.ensure_can_record()?;
         let listed = archive::list(&self.attempt.store).await?;
         for LeftOut { workspace, reason } in &manifest.left_out {
             let alternative = choice::alternative(&listed, &manifest.cluster, workspace);
@@ -73,9 +62,9 @@ impl Restoration<'_> {
         (manifest.started_ms.saturating_sub(record.limits.retention_ms).max(0), manifest.finished_ms)
     }
 
-    /// Records the requested part of a gap, if the cluster's level allows it.
+    /// Records the requested part of a gap.
     pub(super) async fn add_gap(&self, id: &str, gap: Gap) -> Result<()> {
-        match gap.within(self.parameters.range).filter(|_| self.can_record()) {
+        match gap.within(self.parameters.range) {
             Some(gap) => self.attempt.change(BackupCommand::AddGap { workspace: id.to_owned(), gap }).await,
             None => Ok(()),
         }

@@ -79,9 +79,6 @@ impl Restoration<'_> {
             let retained_ms = self.attempt.node.cluster().meta().safe_ms(now_ms).saturating_sub(record.limits.retention_ms);
             let gaps = crate::gaps::of(record).into_iter().filter_map(|gap| gap.within(parameters.range));
             record.service.gaps = gaps.filter(|gap| gap.last_ms >= retained_ms).collect();
-            if !record.service.gaps.is_empty() {
-                self.ensure_can_record()?;
-            }
             let id = parameters.rename.as_ref().map_or(&entry.id, |(id, _)| id).clone();
             targets.push(Target { id, keys, settings, range: None, damage });
         }

@@ -3,7 +3,6 @@
 use super::Restoration;
 use super::plan::Target;
 use crate::error::{BackupError, Result};
-use auth::Directory;
 use db_client::keys::DocumentKeys;
 use meta::backup::BackupCommand;
 use meta::content::{Content, ContentId};
@@ -26,22 +25,6 @@ impl Restoration<'_> {
                 scraper.definition.data = Content::Inline(new_keys.seal_scraper(&id, &bytes));
             }
             self.attempt.change(BackupCommand::PutScraper { workspace: target.id.clone(), id, scraper }).await?;
-        }
-        Ok(())
-    }
-
-    /// Refuses identities that an older node cannot decode, because some are disabled or a policy names a newer action.
-    pub(super) fn check_actions(&self, directory: &Directory) -> Result<()> {
-        let level = meta::LEVEL_DISABLED_CREDENTIALS;
-        if self.attempt.node.cluster().meta().get().level < level && directory.has_disabled() {
-            return Err(BackupError::unavailable(format!("the disabled tokens and roles in the backup need feature level {level}")));
-        }
-        let attached = directory.users.values().map(|user| &user.attached).chain(directory.groups.values().map(|group| &group.attached));
-        let inline = attached.chain(directory.roles.values().map(|role| &role.attached)).flat_map(|attached| attached.inline.values());
-        let of_tokens = directory.tokens.values().filter_map(|token| token.policy.as_ref());
-        let mut documents = directory.policies.values().chain(inline).chain(of_tokens);
-        if let Some((_, level)) = documents.find_map(|one| meta::actions::missing(one, self.attempt.node.cluster().meta().get().level)) {
-            return Err(BackupError::unavailable(format!("the policies in the backup need feature level {level}")));
         }
         Ok(())
     }

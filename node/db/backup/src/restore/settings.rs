@@ -6,17 +6,17 @@ use super::plan::Target;
 use crate::error::{BackupError, Result};
 use crate::format::documents::Identities;
 use crate::{documents, silences};
-use alerting::alertmanager::definition::needs_upgrade;
 use auth::Directory;
-use auth::audit::{Details, Record};
+use auth::audit::Record;
 use cluster::meta_client::propose;
-use meta::audit::{Batch, PAGE_MAX, PUT_RECORDS_MAX, Put, RESTORED_STORE};
+use meta::audit::{PUT_RECORDS_MAX, Put, RESTORED_STORE};
 use meta::backup::BackupCommand;
 use meta::ceilings::CLUSTER;
 use meta::command::{AuditCommand, encode};
+use meta::forwarding::Forwarding;
 use meta::keys::KeyHistory;
 use meta::state::{ScaleReason, WorkspaceRecord};
-use meta::{LEVEL_AUDIT, LEVEL_CEILINGS, LEVEL_FORWARDING, LEVEL_SCRAPERS, MetaCommand, MetaResponse};
+use meta::{MetaCommand, MetaResponse};
 use placement::keys::change::{KeyChangeError, rewrap};
 use placement::scaler;
 use rand::RngExt;
@@ -41,17 +41,11 @@ impl Restoration<'_> {
             && let Some(identities) = self.tolerate(archive.store.document(&archive.keys, name).await)?
         {
             self.ceilings(&identities).await?;
-            let (mut directory, mut audit) = identities.into_parts();
-            for record in &mut audit {
-                record.action = meta::actions::recorded(record.action, self.attempt.node.cluster().meta().get().level);
-            }
+            let (mut directory, audit) = identities.into_parts();
             if self.parameters.disables_credentials {
                 directory.disable_credentials();
             }
-            self.check_actions(&directory)?;
-            // An older node cannot decode a command with session keys.
-            let has_level = self.attempt.node.cluster().meta().get().level >= meta::LEVEL_RESTORED_SESSIONS;
-            for piece in pieces(directory).into_iter().filter(|piece| has_level || piece.session_keys.is_empty()) {
+            for piece in pieces(directory) {
                 self.attempt.change(BackupCommand::PutIdentities { directory: Box::new(piece) }).await?;
             }
             self.audit_log(&audit).await?;
@@ -68,25 +62,9 @@ impl Restoration<'_> {
 
     async fn workspace(&self, target: &Target) -> Result<()> {
         let mut record = Box::new(WorkspaceRecord { id: target.id.clone(), ..target.settings.record.clone() });
-        if record.service.has_cost_plan() && self.attempt.node.cluster().meta().get().level < meta::LEVEL_COST_PLANS {
-            return Err(BackupError::unavailable(format!("the cost plans in the backup need feature level {}", meta::LEVEL_COST_PLANS)));
-        }
-        if !std::mem::take(&mut record.service.scrapers).is_empty() && self.attempt.node.cluster().meta().get().level < LEVEL_SCRAPERS {
-            return Err(BackupError::unavailable(format!("the scrapers in the backup need feature level {LEVEL_SCRAPERS}")));
-        }
-        if std::mem::take(&mut record.service.forwarding).configuration.is_some()
-            && self.attempt.node.cluster().meta().get().level < LEVEL_FORWARDING
-        {
-            return Err(BackupError::unavailable(format!("the destinations in the backup need feature level {LEVEL_FORWARDING}")));
-        }
-        if record.service.cold_after_days.is_some() && self.attempt.node.cluster().meta().get().level < meta::LEVEL_COLD {
-            return Err(BackupError::unavailable(format!("coldAfterDays in the backup needs feature level {}", meta::LEVEL_COLD)));
-        }
-        let otlp_level = record.service.otlp.level();
-        if self.attempt.node.cluster().meta().get().level < otlp_level {
-            return Err(BackupError::unavailable(format!("the OTLP settings in the backup need feature level {otlp_level}")));
-        }
-        self.check_receivers(&record).await?;
+        // Later steps restore these, sealed with the keys that the workspace gets here.
+        record.service.scrapers.clear();
+        record.service.forwarding = Forwarding::default();
         // With the old key, each object would go to a single shard, and the others would be idle meanwhile.
         record.placement_key = rand::rng().random();
         if let Some((_, alias)) = &self.parameters.rename {
@@ -101,10 +79,6 @@ impl Restoration<'_> {
         self.remove_built_in_alerts(&target.id).await?;
         let is_paused = record.service.rules.keys().any(|namespace| meta::built_in_alerts::is_pausable(&target.id, namespace));
         let service = &mut record.service;
-        // An older node cannot decode them.
-        if self.attempt.node.cluster().meta().get().level < meta::LEVEL_MIMIR_RULES {
-            service.rule_sources.clear();
-        }
         let (rules, alert_manager) = (std::mem::take(&mut service.rules), service.alert_manager.take());
         (service.missing_range, service.are_rules_paused) = (target.range, is_paused);
         let shards = record.current_shards().len() as u32;
@@ -122,21 +96,6 @@ impl Restoration<'_> {
         }
     }
 
-    /// Refuses an Alertmanager definition with an integration that an older node cannot run.
-    async fn check_receivers(&self, record: &WorkspaceRecord) -> Result<()> {
-        let level = meta::LEVEL_MORE_RECEIVERS;
-        if self.attempt.node.cluster().meta().get().level >= level {
-            return Ok(());
-        }
-        let Some(data) = record.service.alert_manager.as_ref().and_then(|stored| stored.data.inline()).map(str::to_owned) else {
-            return Ok(());
-        };
-        if base::task::blocking(move || needs_upgrade(&data)).await.map_err(BackupError::unavailable)? {
-            return Err(BackupError::unavailable(format!("the receivers in the backup need feature level {level}")));
-        }
-        Ok(())
-    }
-
     /// A workspace that is restored alone meets the other workspaces as they are now. With access control, its restorer may be unable to
     /// read them, so it gets no grants. Without it, only a source whose ID has passed to another workspace is left out.
     pub(super) fn drop_ended_grants(&self, record: &mut WorkspaceRecord) {
@@ -145,9 +104,6 @@ impl Restoration<'_> {
             let is_own = |source: &str| source == record.id && self.parameters.rename.is_none();
             let is_same = |source: &str| meta.workspaces.get(source).is_some_and(|one| one.created_ms <= self.archive.manifest.started_ms);
             record.service.retain_sources(|source| is_own(source) || !self.attempt.node.cluster().config().auth.is_on && is_same(source));
-        }
-        if meta.level < meta::LEVEL_GRANTS {
-            record.service.clear_authors();
         }
     }
 
@@ -199,9 +155,6 @@ impl Restoration<'_> {
         let (node, meta) = (&self.attempt.node, self.attempt.node.cluster().meta().get());
         let of_workspaces = identities.ceilings.iter().filter(|(key, _)| *key != CLUSTER);
         for (key, ceilings) in of_workspaces.chain(identities.ceilings.get_key_value(CLUSTER)) {
-            if meta.level < LEVEL_CEILINGS {
-                return Err(BackupError::unavailable(format!("the ceilings in the backup need feature level {LEVEL_CEILINGS}")));
-            }
             if !meta.ceilings.contains_key(key) {
                 let command = MetaCommand::SetCeilings { id: (key != CLUSTER).then(|| key.clone()), ceilings: ceilings.clone() };
                 Box::pin(propose(node.cluster(), command)).await.map_err(BackupError::unavailable)?;
@@ -215,14 +168,8 @@ impl Restoration<'_> {
         let (node, started_ms) = (&self.attempt.node, self.attempt.job.started_ms);
         let (store, safe_ms, retention_ms) =
             (RESTORED_STORE, node.cluster().meta().safe_ms(started_ms), node.cluster().config().audit.retention_ms());
-        let has_put = node.cluster().meta().get().level >= LEVEL_AUDIT;
-        for (number, page) in (1..).zip(records.chunks(if has_put { PUT_RECORDS_MAX } else { PAGE_MAX })) {
-            let command = if has_put {
-                AuditCommand::Put { put: Put { store, safe_ms, retention_ms, records: page.to_vec() } }
-            } else {
-                let records = page.iter().map(|record| Record { details: Details::default(), ..record.clone() }).collect();
-                AuditCommand::Append { batch: Batch { store, start: started_ms.cast_unsigned(), number, now_ms: safe_ms, records } }
-            };
+        for page in records.chunks(PUT_RECORDS_MAX) {
+            let command = AuditCommand::Put { put: Put { store, safe_ms, retention_ms, records: page.to_vec() } };
             Box::pin(propose(node.cluster(), MetaCommand::Audit { command })).await.map_err(BackupError::unavailable)?;
         }
         Ok(())

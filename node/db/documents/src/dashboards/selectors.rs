@@ -24,7 +24,7 @@ pub struct Dashboard {
     pub selectors: Vec<Fact>,
     /// Expressions with the errors of the parser.
     pub unparsed: Vec<(String, String)>,
-    /// `None` if the JSON model is not stored. Binaries below feature level 10 ignore it.
+    /// `None` if the JSON model is not stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub details: Option<Details>,
 }

@@ -42,10 +42,8 @@ const FUTURE_MARGIN_MS: i64 = 3_600_000;
 pub(super) struct Plan {
     pub(super) workspace: Arc<Workspace>,
     pub(super) scope: Scope,
-    /// Whether all shards can read the mark of an HA replica.
-    pub(super) marks_replicas: bool,
-    /// Whether the samples are a forwarded backlog, and all shards can read that mark.
-    pub(super) marks_backlog: bool,
+    /// Whether the samples are a forwarded backlog.
+    pub(super) is_backlog: bool,
     /// The name of the HA replica that all series come from.
     pub(super) ha_replica: Option<Arc<str>>,
     pub(super) now_ms: Timestamp,
@@ -166,7 +164,7 @@ impl<'a> Encoder<'a> {
         if !is_internal && !scope.is_all() && !scope.sets().iter().any(|set| matches_all(set, &labels)) {
             return Err(ImportError::Forbidden { series: crate::admit::series_text(&stored), scope: scope.to_string() });
         }
-        Ok(Fate::Kept(labels, replica.filter(|_| self.plan.marks_replicas)))
+        Ok(Fate::Kept(labels, replica))
     }
 
     /// Takes samples of a series in any order, and leaves `samples` empty.
@@ -249,7 +247,7 @@ impl<'a> Encoder<'a> {
             let next_generation_ms = self.generations.as_slice().get(place.index + 1).map_or(Timestamp::MAX, |next| next.from_ms);
             let (piece, rest) = run.split(next_generation_ms.min(day.last_ms() + 1));
             run = rest;
-            let create = if self.plan.marks_backlog { BatchWriter::for_backlog } else { BatchWriter::new };
+            let create = if self.plan.is_backlog { BatchWriter::for_backlog } else { BatchWriter::new };
             let writer = self.writers.entry((day, place.generation, place.shard)).or_insert_with(|| create(day));
             self.bytes += writer.add_marked(&mut self.coder, identity, &encoded, replica, piece);
         }

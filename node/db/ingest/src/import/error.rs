@@ -83,9 +83,6 @@ pub enum ImportError {
     /// The workspace was deleted.
     #[error("the workspace does not exist any more")]
     NoWorkspace,
-    /// The cluster's feature level is too low.
-    #[error("some nodes of the cluster have a binary that cannot import yet")]
-    OldBinaries,
     /// Other imports and writes hold the memory.
     #[error("too many imports are running on this node")]
     NoRoom,
@@ -101,7 +98,7 @@ impl ImportError {
     /// Whether the same import may succeed later.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
-        matches!(self, Self::OldBinaries | Self::NoRoom | Self::Unavailable { .. })
+        matches!(self, Self::NoRoom | Self::Unavailable { .. })
     }
 
     /// Whether the input does not have the expected format.

@@ -25,15 +25,7 @@ fn plan(change: impl FnOnce(&mut WorkspaceRecord)) -> Plan {
     change(&mut record);
     let relabel = Arc::new(LazyRelabel::new(record.service.ingest.write_relabel_configs.clone()));
     let workspace = Arc::new(Workspace { generations: record.generation_list(), record, relabel });
-    Plan {
-        workspace,
-        scope: Scope::default(),
-        marks_replicas: true,
-        marks_backlog: false,
-        ha_replica: None,
-        now_ms: NOW_MS,
-        confirmed_ms: Some(NOW_MS),
-    }
+    Plan { workspace, scope: Scope::default(), is_backlog: false, ha_replica: None, now_ms: NOW_MS, confirmed_ms: Some(NOW_MS) }
 }
 
 #[derive(Debug, Default)]
@@ -176,7 +168,7 @@ fn every_sample_is_encoded_or_counted_with_its_reason() {
 }
 
 #[test]
-fn series_of_ha_replicas_are_marked_once_all_shards_can_read_the_mark() {
+fn series_of_ha_replicas_are_marked() {
     let of = |cluster, replica| [("__name__", "m"), ("__replica__", replica), ("cluster", cluster)];
     let times: &[i64] = &[NOW_MS];
     let body = frames_of(&[(&of("c", "a"), times), (&of("c", "b"), times), (&of("d", "a"), times), (M, times)]);
@@ -189,8 +181,6 @@ fn series_of_ha_replicas_are_marked_once_all_shards_can_read_the_mark() {
     assert!(a.cluster == b.cluster && a.replica != b.replica && a.cluster != other.cluster);
     current.ha_replica = Some("a".into());
     assert_eq!(marks(&current), [a, b, other, tsdb::import::HaReplica { cluster: None, ..a }].map(Some));
-    current.marks_replicas = false;
-    assert_eq!(marks(&current), [None; 4]);
     assert_eq!(marks(&plan(|record| record.service.ingest.ha_deduplication = false)), [None; 4]);
 }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use cluster::peers::{header, message_bytes_max, request};
 use futures::future::{BoxFuture, join_all};
 use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt};
-use meta::{LEVEL_PACKED_ROWS, LEVEL_WRITE_BATCH, MetaState};
+use meta::MetaState;
 use model::{ShardId, StoreId};
 use proto::node::write_part_reply::Outcome as Wire;
 use proto::node::{Twin as WireTwin, WritePart, WritePartReply, WriteReply, WriteRequest};
@@ -31,9 +31,8 @@ pub(super) async fn write(
     left: Duration,
 ) -> Vec<(Open, Outcome)> {
     let call = Call { node, meta, workspace, store, deadline: Instant::now() + left, may_relay: node.cluster().health().is_impaired() };
-    let may_pack = meta.level >= LEVEL_PACKED_ROWS;
     let pack = |part: &Open| {
-        let packed = if may_pack && !part.kind.is_import() { node.series_ids().pack(part.shard, &part.rows) } else { None };
+        let packed = if part.kind.is_import() { None } else { node.series_ids().pack(part.shard, &part.rows) };
         let (rows, unnamed) = packed.map_or_else(|| (part.rows.clone(), Vec::new()), |packed| (packed.bytes, packed.unnamed));
         (to_wire(part, rows), unnamed)
     };
@@ -86,7 +85,7 @@ impl Call<'_> {
         let cluster = self.node.cluster();
         let is_for_scrapes = parts.iter().all(|part| part.is_scrape);
         let may_wait = is_for_scrapes || parts.iter().all(|part| part.pause_ms > 0);
-        if !may_wait || self.may_relay || self.meta.level < LEVEL_WRITE_BATCH || cluster.is_stopping() {
+        if !may_wait || self.may_relay || cluster.is_stopping() {
             return self.send(parts).await;
         }
         let shards: Vec<ShardId> = parts.iter().map(|part| ShardId(part.shard)).collect();

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use meta::key_files::Resealed;
 use meta::keys::{KEYS_MAX, KeyCommand, KeyHistory};
 use meta::state::WorkspaceRecord;
-use meta::{LEVEL_KEY_REPAIR, LEVEL_KEYS, MetaCommand, MetaResponse, MetaState};
+use meta::{MetaCommand, MetaResponse, MetaState};
 use model::StoreId;
 use model::seal::DataKey;
 use std::sync::Arc;
@@ -30,9 +30,6 @@ pub enum KeyChangeError {
     /// There is no such workspace.
     #[error("there is no workspace {0}")]
     NoWorkspace(String),
-    /// Some nodes could not read what this would write.
-    #[error("this operation is available once every node is upgraded")]
-    Level,
     /// Cluster time is not known.
     #[error("{0}")]
     Time(String),
@@ -77,9 +74,6 @@ pub fn rotate_or_repair<'a>(node: &'a PlacementHandle, id: &'a str) -> BoxFuture
         }
         let is_foreign = |record: &&WorkspaceRecord| keys.seal.encrypts() && keys.fits_workspace(record) == Some(false);
         let Some(record) = meta.workspaces.get(id).filter(is_foreign) else { return rotate(node, id).await };
-        if meta.level < LEVEL_KEY_REPAIR {
-            return Err(KeyChangeError::Level);
-        }
         let replicas = meta.shards.values().filter(|shard| shard.workspace == id).flat_map(|shard| &shard.replicas);
         if let Some(store) = replicas.map(|replica| replica.store).find(|store| !has_cluster_key(node, StoreId(*store))) {
             let reason =
@@ -143,9 +137,6 @@ pub fn rewrap_with_current_key<'a>(node: &'a PlacementHandle, meta: &'a MetaStat
 /// The workspace as it is by now: another node may have changed its key, or made it, a moment ago.
 async fn known(node: &StorageHandle, id: &str) -> Result<WorkspaceRecord, KeyChangeError> {
     let meta = newest(node.cluster()).await?;
-    if meta.level < LEVEL_KEYS {
-        return Err(KeyChangeError::Level);
-    }
     let record = meta.workspaces.get(id).ok_or_else(|| KeyChangeError::NoWorkspace(id.to_owned()))?;
     if record.wrapped_key.is_none() { Err(ProviderError::NotEncrypted.into()) } else { Ok(record.clone()) }
 }
@@ -181,7 +172,7 @@ pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
             rounds.tick().await;
             let meta = node.cluster().meta().get();
             let leads = node.cluster().leads_meta_group();
-            let Some(now_ms) = node.cluster().time().now().ok().filter(|_| leads && meta.level >= LEVEL_KEYS) else { continue };
+            let Some(now_ms) = node.cluster().time().now().ok().filter(|_| leads) else { continue };
             for id in due(&meta, age, now_ms) {
                 match rotate(&node, &id).await {
                     Ok(_) => tracing::info!(workspace = id, "data key rotated"),

@@ -566,7 +566,7 @@ fn c14_generations_stay_for_30_days_after_a_lowered_retention_is_final() {
     use meta::retention::DAY_MS;
     let mut world = World::new(3);
     change(&mut world, 1);
-    world.meta.level = meta::LEVEL_UNDO;
+    world.meta.level = meta::LEVEL;
     world.meta.workspaces.get_mut("w").unwrap().limits.retention_ms = 300 * DAY_MS;
     let origin = |now_ms| ChangeOrigin { author: None, now_ms, window_ms: DAY_MS };
     let now_ms = world.now_ms;

@@ -7,7 +7,7 @@ use db_client::CallError;
 use db_client::usage::{UsageRecord, expired_before_ms};
 use futures::future::{BoxFuture, join};
 use futures::{StreamExt, stream};
-use meta::{LEVEL_QUERY_USAGE, MetaCommand, MetaState};
+use meta::{MetaCommand, MetaState};
 use metric_usage::{Batch, Merge};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -151,7 +151,7 @@ async fn report_tracking(node: &QueryHandle, meta: &MetaState) -> bool {
     let (store_id, is_tracking) = (node.cluster().store_id().0, node.cluster().config().query.tracks_usage);
     let is_unknown = meta.stores.contains_key(&store_id) && !meta.observation.knows(store_id, is_tracking);
     let removed = meta.observation.untracked.iter().find(|store| meta.removed_stores.contains_key(*store)).map(|store| (*store, true));
-    let report = is_unknown.then_some((store_id, is_tracking)).or(removed).filter(|_| meta.level >= LEVEL_QUERY_USAGE);
+    let report = is_unknown.then_some((store_id, is_tracking)).or(removed);
     if let Some((store_id, is_tracking)) = report
         && let Ok(now_ms) = node.cluster().time().now()
         && let Err(error) = meta_client::propose(node.cluster(), MetaCommand::ReportTracking { store_id, is_tracking, now_ms }).await
@@ -168,7 +168,7 @@ async fn flush_all(sender: &Sender) {
 
 /// Returns the workspaces that have new facts which are not known to be committed.
 fn unsent(node: &QueryHandle) -> BTreeSet<String> {
-    if node.cluster().meta().get().level < LEVEL_QUERY_USAGE {
+    if !node.cluster().meta().get().is_at_floor() {
         return BTreeSet::new();
     }
     let noted = node.usage().workspaces().into_iter().filter_map(|(id, has_news)| has_news.then_some(id));
@@ -181,7 +181,7 @@ async fn list_unsent(node: &QueryHandle) {
     let mut listed = node.usage_outbox().listed.lock().await;
     let (directory, workspaces) = (node.cluster().config().node.data.clone(), unsent(node));
     // Until the meta state is known, nothing counts as unsent.
-    if listed.as_ref() == Some(&workspaces) || node.cluster().meta().get().level < LEVEL_QUERY_USAGE {
+    if listed.as_ref() == Some(&workspaces) || !node.cluster().meta().get().is_at_floor() {
         return;
     }
     let store = move || identity::replace_json(&directory, UNSENT_FILE, &workspaces).map(|()| workspaces);
@@ -194,7 +194,7 @@ async fn list_unsent(node: &QueryHandle) {
 
 async fn send_all(sender: &Sender, round: Round) {
     let node = &*sender.node;
-    if node.cluster().meta().get().level < LEVEL_QUERY_USAGE {
+    if !node.cluster().meta().get().is_at_floor() {
         return;
     }
     let noted = node.usage().workspaces().into_iter().filter_map(|(id, has_news)| (has_news || round != Round::News).then_some(id));

@@ -14,7 +14,7 @@ pub enum ColdError {
         node: String,
     },
     /// The cluster has not started to use a store.
-    #[error("the cold store is not in use yet: all nodes must be upgraded and have the same --cold.* flags")]
+    #[error("the cold store is not in use yet: all nodes must have the same --cold.* flags")]
     NotAdopted,
     /// The store does not hold the cluster's store ID.
     #[error("the cold store lacks the object {object}: --cold.url names another or an emptied store, or a folder that is not shared")]

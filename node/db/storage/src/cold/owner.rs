@@ -7,7 +7,7 @@ use crate::StorageHandle;
 use cluster::copies::{self, Restriction};
 use cluster::meta_client::{self, newest};
 use meta::cold::{ColdCommand, ColdRecord};
-use meta::{LEVEL_COLD, MetaCommand, MetaResponse};
+use meta::{MetaCommand, MetaResponse};
 use model::Timestamp;
 use objects::Store;
 use objects::format::names;
@@ -52,7 +52,8 @@ fn token_interval(node: &StorageHandle) -> Duration {
 /// `guarded` has the time of the last guard, and the newest shard then.
 async fn tend(node: &Arc<StorageHandle>, new_id: &mut String, guarded: &mut Option<(Instant, u64)>) -> Result<(), ColdError> {
     let meta = node.cluster().meta().get();
-    let is_leader = node.cluster().leads_meta_group() && meta.level >= LEVEL_COLD;
+    // A state that is not loaded yet lacks the store that the cluster has adopted.
+    let is_leader = node.cluster().leads_meta_group() && meta.is_at_floor();
     let agreed = is_leader.then(|| health::agreed_flags(node)).flatten();
     let adoptable = agreed.as_ref().filter(|flags| !flags.is_read_only);
     let Some(cold) = &meta.cold else {

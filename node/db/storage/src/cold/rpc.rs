@@ -7,7 +7,6 @@ use crate::StorageHandle;
 use bytes::Bytes;
 use cluster::peers::{header, request};
 use futures::future::BoxFuture;
-use meta::LEVEL_COLD;
 use meta::command::{decode, encode};
 use model::{ShardId, StoreId};
 use proto::node::RulesRequest;
@@ -39,9 +38,6 @@ pub(super) async fn call(node: &Arc<StorageHandle>, store: StoreId, asked: Reque
     let no_answer = || ColdError::unavailable(format_args!("node {} does not answer", health::name_of(node, store)));
     if store == node.cluster().store_id() {
         return tokio::time::timeout(timeout, answer(node, asked)).await.map_err(|_| no_answer())?.map_err(ColdError::unavailable);
-    }
-    if node.cluster().meta().get().level < LEVEL_COLD {
-        return Err(ColdError::unavailable("the cold tier is available once every node is upgraded"));
     }
     let address = node.cluster().others().remove(&store).ok_or_else(no_answer)?;
     let mut client = node.cluster().peers().client(&address).map_err(ColdError::unavailable)?;

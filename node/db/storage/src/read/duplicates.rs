@@ -3,7 +3,6 @@
 use super::fragment_service::{Found, ReadError, ReadKind, ReadSpec};
 use super::scatter::read_shards;
 use crate::StorageHandle;
-use meta::LEVEL_REPLACE_SHARDS;
 use meta::state::WorkspaceRecord;
 use model::{ShardId, Timestamp};
 use std::collections::BTreeMap;
@@ -26,7 +25,7 @@ pub(super) async fn find(
     let kept_ms = workspace.limits.late_window_ms.max(workspace.limits.out_of_order_window_ms).saturating_add(EVICTION_MS);
     let is_recent =
         matches!(&*workspace.generations, [.., _, newest] if newest.from_ms > node.cluster().time().latest().saturating_sub(kept_ms));
-    if !is_recent || node.cluster().meta().get().level < LEVEL_REPLACE_SHARDS {
+    if !is_recent {
         return Ok(BTreeMap::new());
     }
     let spec = ReadSpec { memory: count.memory.clone(), ..ReadSpec::new(ReadKind::MovedSeries, count.start_ms, Timestamp::MAX) };

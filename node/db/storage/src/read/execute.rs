@@ -163,8 +163,6 @@ impl Execution {
 }
 
 /// Computes `spec` on this node's replica of `shard`, for another node. Dropping the receiver ends the work.
-///
-/// A node that sends no ticket does not know [`Streamed::Restart`]. It gets an error instead, and asks again.
 #[must_use]
 pub fn execute_for_peer(
     node: Arc<StorageHandle>,
@@ -185,8 +183,7 @@ pub fn execute_for_peer(
                 () = task.sender.closed() => return,
                 outcome = task.attempt() => match outcome {
                     Ok(Attempt::Finished) => return,
-                    Ok(Attempt::Aborted) if ticket.is_some() => Ok(Streamed::Restart),
-                    Ok(Attempt::Aborted) => Err(ReadError::MemoryBusy),
+                    Ok(Attempt::Aborted) => Ok(Streamed::Restart),
                     Err(error) => Err(error),
                 },
             };

@@ -167,7 +167,7 @@ impl<'a> ShardRead<'a> {
         let cluster = node.cluster();
         let time_ms = if store == cluster.store_id() {
             complete_until(node.shards().get(shard)?.as_ref(), known_revision)
-        } else if !cluster.health().is_present(store) || cluster.meta().get().level < meta::LEVEL_OUTAGES {
+        } else if !cluster.health().is_present(store) {
             None
         } else {
             let header = Some(header(&cluster.cluster_id(), cluster.store_id().0, PROBE_TIMEOUT));

@@ -3,12 +3,12 @@
 use crate::StorageHandle;
 use cluster::meta_client::propose;
 use meta::service::ServiceCommand;
-use meta::{LEVEL_GAPS, MetaCommand, MetaState};
+use meta::{MetaCommand, MetaState};
 
 /// Does nothing unless this node leads the meta group. Only a confirmed time that is not provisional ends a gap (`invariants.md` C5).
 pub(super) async fn end_expired(node: &StorageHandle, meta: &MetaState) {
     let is_leader = node.cluster().leads_meta_group();
-    for workspace in meta.workspaces.values().filter(|_| is_leader && meta.level >= LEVEL_GAPS) {
+    for workspace in meta.workspaces.values().filter(|_| is_leader) {
         let Some(last_ms) = workspace.service.all_gaps().map(|gap| gap.last_ms).min() else { continue };
         let Some(now_ms) = meta.confirmed_ms() else { return };
         let before_ms = node.cluster().meta().safe_ms(now_ms).saturating_sub(workspace.kept_retention_ms());

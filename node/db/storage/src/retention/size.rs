@@ -6,7 +6,6 @@
 use crate::StorageHandle;
 use crate::shard::{LocalShard, keeper};
 use cluster::time::NoTime;
-use meta::LEVEL_SIZE_RETENTION;
 use meta::retention::DAY_MS;
 use model::{Timestamp, WorkspaceId};
 use std::collections::BTreeMap;
@@ -24,9 +23,9 @@ pub enum SizeRetentionError {
     /// The oldest days take no local space.
     #[error("the cluster has a cold store")]
     ColdStore,
-    /// The cluster has not reached the feature level yet.
-    #[error("the upgrade is not complete")]
-    OldLevel,
+    /// The node does not know the other nodes and the cold store yet.
+    #[error("the cluster's metadata is not loaded yet")]
+    NotLoaded,
     /// The age of a day is not known.
     #[error(transparent)]
     NoTime(#[from] NoTime),
@@ -91,8 +90,8 @@ pub async fn enforce(node: &StorageHandle, workspace: &str, limit_bytes: u64) ->
         return Err(SizeRetentionError::SeveralNodes);
     } else if meta.cold.is_some() {
         return Err(SizeRetentionError::ColdStore);
-    } else if meta.level < LEVEL_SIZE_RETENTION {
-        return Err(SizeRetentionError::OldLevel);
+    } else if !meta.is_at_floor() {
+        return Err(SizeRetentionError::NotLoaded);
     }
     // The size decides what is dropped, so a provisional time is good enough. A wrong one only ends the protection of the last hours.
     let now_ms = node.cluster().time().now()?;

@@ -4,7 +4,6 @@ use super::LocalShard;
 use super::runner::{Outcome, QueuedWrite};
 use crate::StorageHandle;
 use base::task;
-use meta::LEVEL_IMPORT;
 use std::sync::Arc;
 use tsdb::import::Batch;
 
@@ -18,8 +17,9 @@ pub async fn submit(node: &StorageHandle, local: &LocalShard, part: QueuedWrite)
     if !status.is_leader {
         return Outcome::NotLeader(status.leader.map(|(_, store)| store));
     }
-    if node.cluster().meta().get().level < LEVEL_IMPORT {
-        return Outcome::Unavailable("some nodes of the cluster have a binary that cannot import yet".to_owned());
+    // Without the workspace, the batch would pass its import quota.
+    if !node.cluster().meta().get().is_at_floor() {
+        return Outcome::Unavailable("the shard's leader has not loaded the cluster's metadata yet".to_owned());
     }
     if !has_memory(node) {
         return Outcome::Overloaded;

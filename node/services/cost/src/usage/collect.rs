@@ -11,7 +11,6 @@ use db_client::usage::{expired_before_ms, observation_ms};
 use documents::dashboards::{Dashboard, add_built_in};
 use documents::{Document, Kind};
 use futures::future::{BoxFuture, join_all};
-use meta::LEVEL_QUERY_USAGE;
 use meta::state::WorkspaceRecord;
 use metric_usage::analysis::{Analysis, matching};
 use metric_usage::{Demand, State};
@@ -88,7 +87,7 @@ fn gather<'a>(node: &'a CostHandle, workspace: &'a str, sources: Sources) -> Box
     Box::pin(async move {
         let meta = node.metadata.newest().await.map_err(CallError::unavailable)?;
         let record = meta.workspaces.get(workspace).ok_or_else(|| CallError::NoWorkspace { workspace: workspace.to_owned() })?;
-        let has_queries = sources == Sources::All && meta.level >= LEVEL_QUERY_USAGE;
+        let has_queries = sources == Sources::All;
         let (state, is_complete) = if has_queries { queries(node, workspace).await? } else { (State::default(), false) };
         let mut dashboards = documents::list(&node.documents, workspace, Kind::Dashboard).await.map_err(call_error)?;
         let pages = documents::list(&node.documents, workspace, Kind::Page).await.map_err(call_error)?;

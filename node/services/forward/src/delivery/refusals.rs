@@ -6,7 +6,6 @@
 use super::{Circumstances, Delivery, with_example};
 use crate::batch::{Batch, newest_of};
 use crate::client::Client;
-use meta::LEVEL_HELD_SERIES;
 use model::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
 use tsdb::forward::{Cause, Loss, Totals};
@@ -59,9 +58,7 @@ impl Refusals {
             }
             if let count @ 1.. = repeated.samples.min(samples) as u64 {
                 totals.sent += count;
-                if client.node.metadata.view().get().level >= LEVEL_HELD_SERIES {
-                    totals.add_loss(Loss { samples: count, message, ..client.loss(Cause::Repeat, &repeated) });
-                }
+                totals.add_loss(Loss { samples: count, message, ..client.loss(Cause::Repeat, &repeated) });
             }
         }
         totals

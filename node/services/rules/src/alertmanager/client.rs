@@ -67,9 +67,6 @@ pub async fn put_silence(
         Ok(silence) => silence,
         Err(error) => return Ok(Err(error)),
     };
-    if expected.is_some() && node.metadata.view().get().level < meta::LEVEL_CONDITIONAL {
-        return Err(CallError::unavailable("If-Match is available once every node is upgraded"));
-    }
     node.messenger.ensure_control_group(workspace).await?;
     change_silence(node, workspace, Request::PutSilence { new_id, id, silence, expected }).await
 }

@@ -13,7 +13,7 @@ use alerting::alertmanager::limits::batches;
 use alerting::alertmanager::state::{Begin, Note};
 use base::task;
 use db_client::CallError;
-use meta::{LEVEL_CLOCK, MetaState};
+use meta::MetaState;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -215,11 +215,6 @@ impl Loop {
             }
         }
         result?;
-        // An entry of an older level cannot carry the safe time, and would remove silences by a provisional one.
-        let collect = collect.filter(|_| {
-            self.node.metadata.view().get().level >= LEVEL_CLOCK
-                || self.leader.now().is_ok_and(|now_ms| self.node.metadata.view().trusts(now_ms))
-        });
         let note_bytes = |note: &Note| note.subject.bytes() + note.detail.len() + ITEM_BYTES;
         for command in batches(notes, note_bytes).into_iter().map(Command::Note).chain(collect) {
             self.leader.propose_alertmanager(command).await?;

@@ -17,7 +17,6 @@ use alerting::alertmanager::route::GroupId;
 use alerting::alertmanager::state::AttemptResult;
 use alerting::receivers::{self, Message, Notification};
 use base::task;
-use meta::LEVEL_RULE_ALERTS;
 use model::backoff::Backoff;
 use model::planted::{self, Bug};
 use notify::{RETRY_AFTER_MAX, ServerAddress};
@@ -177,14 +176,7 @@ impl Sender {
                     metrics::count_notification(workspace, kind, Some(reason));
                     let (receiver, integration) = (&delivery.group.receiver, &delivery.integration_name);
                     tracing::debug!(workspace, receiver, integration, reason, "a notification failed");
-                    if reached.is_empty() {
-                        AttemptResult::Failed(message)
-                    } else if self.node.metadata.view().get().level >= LEVEL_RULE_ALERTS {
-                        AttemptResult::Partial(message)
-                    } else {
-                        tracing::warn!(workspace, receiver, integration, error = message, "a mail did not reach all recipients");
-                        AttemptResult::Delivered(BTreeMap::new())
-                    }
+                    if reached.is_empty() { AttemptResult::Failed(message) } else { AttemptResult::Partial(message) }
                 }
             };
             let is_last = !matches!(result, AttemptResult::Retrying(_));

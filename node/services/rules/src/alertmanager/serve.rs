@@ -8,7 +8,6 @@ use alerting::alertmanager::silence::{Silence, SilenceError};
 use alerting::alertmanager::view::{Page, View};
 use base::task;
 use db_client::CallError;
-use meta::LEVEL_ALERT_POOL;
 use model::Timestamp;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -43,8 +42,7 @@ async fn put_silence(
     let fits = growth_bytes <= admit::room_bytes(node, leader, held_bytes);
     let reservation = if fits { admit::reserve(node, leader, held_bytes, growth_bytes).await } else { None };
     let Some(_reservation) = reservation else {
-        let is_known = node.metadata.view().get().level >= LEVEL_ALERT_POOL;
-        return Ok(Response::SilenceId(Err(if is_known { SilenceError::PoolFull } else { SilenceError::NoMemory })));
+        return Ok(Response::SilenceId(Err(SilenceError::PoolFull)));
     };
     // The next tick of the dispatcher corrects this if the silence is not stored.
     leader.alertmanager().compiled_bytes.fetch_add(compiled_bytes, Ordering::Relaxed);

@@ -55,7 +55,7 @@ pub(crate) async fn watch_attempt<T>(
 async fn compare(node: &Arc<RulesHandle>, suspect: StoreId, server: &ServerAddress) -> Option<StoreId> {
     let meta = node.metadata.view().get();
     let mut others: Vec<StoreId> = meta.stores.keys().copied().map(StoreId).collect();
-    others.retain(|store| meta.level >= meta::LEVEL_OUTAGES && *store != suspect && node.peers.health().may_relay(*store));
+    others.retain(|store| *store != suspect && node.peers.health().may_relay(*store));
     let _permit = node.receiver_routes.comparisons.acquire().await.ok()?;
     find_other_route(suspect, &others, PROBE_TIMEOUT, |store, timeout| probe_through(node, store, server.clone(), timeout)).await
 }

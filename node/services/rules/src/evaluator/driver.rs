@@ -115,7 +115,6 @@ impl Driver {
     /// Runs until the group has been removed.
     pub(super) async fn run(mut self) {
         self.await_import().await;
-        self.await_upgrade().await;
         let mut backoff = BACKOFF.first();
         loop {
             let Order { revision, assignment } = self.orders.borrow_and_update().clone();
@@ -168,7 +167,7 @@ impl Driver {
         let position = GroupPosition { schedule: assignment.schedule, last, next, passed_ms: self.passed_ms, is_overrunning, now_ms };
         let Some(pass) = Box::pin(self.next_pass(&gate, position)).await? else {
             self.attempted_ms = None;
-            // A wait that began before the feature level rose is not stored yet.
+            // The state may lack the wait: none was stored before feature level 12.
             let is_unstored = self.is_waiting && self.read(|state| state.waiting.is_empty() && state.cursor == last) == Some(true);
             let edits = if is_unstored { self.cursor_edits(&self.cursors) } else { Vec::new() };
             return if edits.is_empty() { Ok(()) } else { self.commit(revision, sequence, last, edits).await };

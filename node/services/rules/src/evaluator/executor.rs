@@ -49,7 +49,7 @@ pub struct Task {
     pub(super) is_continued: bool,
     /// The outputs of the last slot that no rule has now.
     pub(super) retired: Vec<Output>,
-    /// The indexes of the rules whose samples are still being imported. Set from feature level 11 on.
+    /// The indexes of the rules whose samples are still being imported.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) skipped: BTreeSet<usize>,
     /// After an outage, which rules and alerts are evaluated, by the index of the rule. The leader runs such a task itself.
@@ -69,7 +69,6 @@ pub struct Task {
     /// By how much the stored size of the alerts may grow on another node than the leader.
     pub(super) alerts_room_bytes: usize,
     /// The memory that the alerts of a rule may add there. If they need more, the node stops, and the leader repeats the slot itself.
-    /// Leaders of 0.4.0 do not set it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) growth_bytes_max: Option<usize>,
     /// Set if the leader runs the task.

@@ -58,7 +58,7 @@ impl Orphans {
     }
 
     /// Moves or resolves what is due, and returns when to call it again at the latest.
-    pub(super) async fn settle(&mut self, leader: &Leader, may_move: bool) -> Option<Instant> {
+    pub(super) async fn settle(&mut self, leader: &Leader) -> Option<Instant> {
         // The keys of these groups may be about to change. Their drivers signal when that is done.
         let unaligned: BTreeSet<GroupId> =
             leader.evaluator().groups.lock().iter().filter(|(_, group)| group.is_unaligned()).map(|(id, _)| id.clone()).collect();
@@ -67,7 +67,7 @@ impl Orphans {
         for orphan in orphans.into_iter().filter(|orphan| !unaligned.contains(&orphan.id.0)) {
             let deadline = known.remove(&orphan.id).unwrap_or(now + orphan.grace);
             self.deadlines.insert(orphan.id.clone(), deadline);
-            match self.heir(&orphan, deadline <= now).filter(|_| may_move) {
+            match self.heir(&orphan, deadline <= now) {
                 Some(to) => commands.push(Command::Move { from: orphan.id, to }),
                 None if deadline <= now => expired.entry(orphan.id.0).or_default().push(Edit::RemoveRule { rule: orphan.id.1 }),
                 None => {}

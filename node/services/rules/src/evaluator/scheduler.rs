@@ -12,7 +12,6 @@ use crate::group::Leader;
 use crate::log::{Level, Log};
 use crate::{RulesHandle, metrics};
 use base::compute::ComputeError;
-use meta::LEVEL_RULE_ALERTS;
 use meta::service::DefinitionVersion;
 use meta::state::WorkspaceRecord;
 use parking_lot::Mutex;
@@ -130,7 +129,7 @@ pub(crate) async fn run(node: Arc<RulesHandle>, leader: Arc<Leader>) {
         let (meta, mut due) = (changes.newest(), None);
         if let Some(workspace) = meta.workspaces.get(leader.workspace()).filter(|_| meta.revision >= revision_min) {
             // This precedes the first evaluation, because the alerts that fire before it keep their labels.
-            if meta.level >= LEVEL_RULE_ALERTS && follow_external_labels(&node, &leader, meta.revision, workspace).await.is_err() {
+            if follow_external_labels(&node, &leader, meta.revision, workspace).await.is_err() {
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }
@@ -148,7 +147,7 @@ pub(crate) async fn run(node: Arc<RulesHandle>, leader: Arc<Leader>) {
                 distribute(&node, &leader, meta.revision, assignments);
                 followed = current;
             }
-            due = orphans.settle(&leader, meta.level >= LEVEL_RULE_ALERTS).await;
+            due = orphans.settle(&leader).await;
         }
         tokio::select! {
             biased;

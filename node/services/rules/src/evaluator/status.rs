@@ -21,7 +21,7 @@ pub struct Request {
     pub groups: Option<Vec<GroupId>>,
     /// Whether the pending and firing alerts are wanted.
     pub has_alerts: bool,
-    /// Which of them. Without it, all come in one response. Leaders of 0.4.0 ignore it.
+    /// Which of them. Without it, all come in one response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub page: Option<AlertPage>,
 }

@@ -10,10 +10,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl Transport for RulesHandle {
-    fn level(&self) -> u32 {
-        self.metadata.view().get().level
-    }
-
     fn call(self: Arc<Self>, workspace: &str, request: Request) -> BoxFuture<'_, Result<Response, CallError>> {
         Box::pin(async move {
             if matches!(request, Request::Change(_)) {

@@ -29,12 +29,9 @@ pub(super) enum Message {
     Documents(documents::Request),
     Usage(UsageRequest),
     Notification(Box<relay::Request>),
-    /// Sent from feature level 11 on.
     Probe(ServerAddress, Duration),
     ExternalAlerts(external::Batch),
-    /// Sent from feature level 12 on.
     Refusals(RefusalSpan),
-    /// Sent from feature level 12 on.
     PoolReport,
 }
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 /// How long a node may take to send its usage of one workspace.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A request about the queries of a workspace. Sent from feature level 9 on.
+/// A request about the queries of a workspace.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum UsageRequest {
     /// Asks any node to send what it has noted.

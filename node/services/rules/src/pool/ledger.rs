@@ -14,7 +14,7 @@ const CENSUS_LIFETIME: Duration = Duration::from_secs(1);
 /// Leaders may reserve this much without new reports. It is a small part of the smallest pool.
 pub(super) const UNREPORTED_BYTES_MAX: usize = 1 << 20;
 
-/// What a node tells the others about its pool. Sent from feature level 12 on.
+/// What a node tells the others about its pool.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct NodeReport {
     pool_bytes: usize,

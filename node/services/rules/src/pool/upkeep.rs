@@ -7,7 +7,6 @@ use crate::alertmanager::Command;
 use crate::group::{Leader, pool_report_of};
 use crate::{RulesHandle, metrics};
 use futures::future::{BoxFuture, join_all};
-use meta::LEVEL_ALERT_POOL;
 use model::{ShardId, StoreId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -45,10 +44,8 @@ pub(super) async fn collect_reports(node: &RulesHandle) {
     let own = node.local.store_id();
     let shared = meta.shards.values().filter(|record| record.is_control_group() && meta.replica_on(ShardId(record.shard), own).is_some());
     let stores: BTreeSet<StoreId> = shared.flat_map(|record| &record.replicas).map(|replica| StoreId(replica.store)).collect();
-    let is_known = meta.level >= LEVEL_ALERT_POOL;
     let ask = |store: StoreId| async move {
-        let report =
-            if is_known && node.peers.health().is_reachable(store) { pool_report_of(node, store, REPORT_TIMEOUT).await } else { None };
+        let report = if node.peers.health().is_reachable(store) { pool_report_of(node, store, REPORT_TIMEOUT).await } else { None };
         (store, report)
     };
     let asked: Vec<_> = stores.into_iter().filter(|store| *store != own).map(ask).collect();
@@ -63,8 +60,7 @@ async fn trim_histories(node: &RulesHandle, group: ShardId, leaders: &[Arc<Leade
         let bytes_max = fill.history_bytes_max();
         (fill.used.history_bytes > bytes_max).then(|| fill.used.history_bytes - bytes_max / 8 * 7)
     };
-    let excess = fills(node, group).into_iter().filter_map(excess_of).max();
-    let Some(excess_bytes) = excess.filter(|_| node.metadata.view().get().level >= LEVEL_ALERT_POOL) else { return };
+    let Some(excess_bytes) = fills(node, group).into_iter().filter_map(excess_of).max() else { return };
     let mut sizes = Vec::new();
     node.alert_pool().visit(&mut |_, state| sizes.push(state.alertmanager.history().memory_bytes()));
     let bytes_max = level(sizes, excess_bytes);

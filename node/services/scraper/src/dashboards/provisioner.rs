@@ -100,7 +100,7 @@ impl Provisioner<'_> {
             }
             match result {
                 Ok(()) => {}
-                Err(StoreError::Documents(error @ (Error::Call(_) | Error::OldBinaries))) => return Err(error),
+                Err(StoreError::Documents(error @ Error::Call(_))) => return Err(error),
                 Err(error) => found.problems.push(problem(origin, error)),
             }
         }

@@ -151,13 +151,10 @@ async fn store(node: &ScraperHandle, workspace: &str, config: &Loaded) -> Vec<Pr
     // Settings come first, so that the first alerts of new rules have their labels.
     let settings = async {
         for command in config.sections.commands(&newest_record(node, workspace).await?)? {
-            if let ServiceCommand::PutOtlp { settings } = &command {
-                if node.metadata.view().get().level < settings.level() {
-                    return Err(ChangeError::NeedsUpgrade);
-                }
-                if let Some(warning) = settings.warning(node.local.config().query.features.use_start_timestamps) {
-                    tracing::warn!(workspace, "{warning}");
-                }
+            if let ServiceCommand::PutOtlp { settings } = &command
+                && let Some(warning) = settings.warning(node.local.config().query.features.use_start_timestamps)
+            {
+                tracing::warn!(workspace, "{warning}");
             }
             change(node, workspace, command).await?;
         }
@@ -177,9 +174,6 @@ async fn store_destinations(node: &ScraperHandle, workspace: &str, config: &Load
         node.metadata.view().workspace(workspace).map(|known| known.record.service.forwarding.names(Origin::File).cloned().collect());
     let Some(known) = known.filter(|known: &BTreeSet<String>| *known != names) else { return Ok(()) };
     check_replacement(&known, &names)?;
-    if node.metadata.view().get().level < meta::LEVEL_FORWARDING {
-        return Err(ChangeError::NeedsUpgrade);
-    }
     let (names, from_ms) = (names.into_iter().collect(), Some(loaded_ms));
     let command = Box::new(Command::Put { origin: Origin::File, names, configuration: None, author: None, from_ms, is_paused: false });
     change(node, workspace, ServiceCommand::Forward { command }).await

@@ -133,7 +133,7 @@ fn check_rules(name: &str, content: &[u8], node: &NodeConfig) -> Result<RuleFile
     if content.is_empty() {
         return Ok(RuleFile::default());
     }
-    owned_rules::check_name(name, meta::LEVEL)?;
+    owned_rules::check_name(name)?;
     upload::check_size(content.len())?;
     let file = definition::parse_bytes(content, node.query.parser_options()).map_err(upload::UploadError::from)?;
     owned_rules::check_sources(&file)?;

@@ -36,7 +36,7 @@ pub(crate) async fn flush_locally(node: &ScraperHandle, workspace: &str) {
 /// Returns the other nodes that may have scrapes of the workspace. A workspace without pools costs no request.
 fn scraping_peers(node: &ScraperHandle, workspace: &str) -> impl Iterator<Item = StoreId> {
     let has_pools = node.lists.get(workspace).is_some_and(|list| !list.pools.is_empty());
-    let may_ask = has_pools && node.metadata.view().get().level >= meta::LEVEL_SCRAPE_FLUSH && !planted::is(Bug::OtherQueuesNotFlushed);
+    let may_ask = has_pools && !planted::is(Bug::OtherQueuesNotFlushed);
     let others = if may_ask { node.lists.reachable(node) } else { Vec::new() };
     others.into_iter().map(|other| StoreId(other.store))
 }

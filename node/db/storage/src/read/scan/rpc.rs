@@ -77,7 +77,7 @@ async fn request_step(
     match tokio::time::timeout_at(deadline, node.cluster().while_heard(store, Box::pin(client.scan(request(message, left))))).await {
         Ok(Some(Ok(reply))) => Ok(reply.into_inner()),
         Ok(Some(Err(status))) if status.code() == Code::Unimplemented => {
-            Err(unavailable(format!("store {store} runs a version without remote read")))
+            Err(unavailable(format!("store {store} runs a version that lacks this step of a scan")))
         }
         Ok(Some(Err(status))) => Err(error_of(shard, &status)),
         Ok(None) | Err(_) => Err(unavailable(format!("store {store} did not answer in time"))),

@@ -4,7 +4,6 @@ use super::{PAUSE_AFTER_ERROR, StopOnDrop};
 use crate::StorageHandle;
 use crate::shard::LocalShard;
 use base::task;
-use meta::LEVEL_FORGET_SERIES;
 use model::ShardId;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -40,8 +39,7 @@ impl Space {
         let _alone = node.acquire_rewrite_permit().await;
         let (of, flag) = (Arc::clone(node), Arc::clone(&stop.0));
         let round = task::background(move || {
-            let cleaned: Vec<_> =
-                shards.iter().map(|(is_new, local)| (local.id, clean_up(&of, local, *is_new, room_bytes, &flag))).collect();
+            let cleaned: Vec<_> = shards.iter().map(|(is_new, local)| (local.id, clean_up(local, *is_new, room_bytes, &flag))).collect();
             (cleaned, of.db().reclaim().and_then(|()| of.db().free_space(allowance)))
         });
         let Ok((cleaned, freed)) = round.await.inspect_err(|error| tracing::warn!(%error, "freeing disk space aborted")) else {
@@ -68,7 +66,7 @@ impl Space {
 }
 
 /// Frees what one replica no longer needs, and returns whether it deleted series records. Blocks.
-fn clean_up(node: &StorageHandle, local: &LocalShard, is_new: bool, room_bytes: u64, stop: &AtomicBool) -> Result<bool, StoreError> {
+fn clean_up(local: &LocalShard, is_new: bool, room_bytes: u64, stop: &AtomicBool) -> Result<bool, StoreError> {
     let shard = &local.shard;
     if is_new {
         shard.store().look_for_dead_space()?;
@@ -78,7 +76,7 @@ fn clean_up(node: &StorageHandle, local: &LocalShard, is_new: bool, room_bytes: 
         return Ok(false);
     }
     let has_deleted_series = shard.clean_up(room_bytes, stop)?;
-    if shard.wants_series_search() && local.group.is_leader() && node.cluster().meta().get().level >= LEVEL_FORGET_SERIES {
+    if shard.wants_series_search() && local.group.is_leader() {
         shard.search_empty_series()?;
     }
     Ok(has_deleted_series)

@@ -6,7 +6,6 @@ use base::task;
 use bytes::Bytes;
 use cluster::view::Workspace;
 use futures::future::BoxFuture;
-use meta::LEVEL_FORGET_SERIES;
 use model::Timestamp;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,13 +35,13 @@ impl Runner {
         removals::settlement(&self.meta.get(), &self.local).map(|settlement| entry::settle(&settlement))
     }
 
-    /// The next entry that applies the workspace's retention. Followers of earlier releases would refuse it, and reads would wait for it.
+    /// The next entry that applies the workspace's retention.
     pub(super) fn due_on_full_disk(&mut self, workspace: &Workspace, term: u64) -> Option<Bytes> {
-        let (shard, level) = (Arc::clone(&self.local.shard), self.meta.get().level);
-        if level < LEVEL_FORGET_SERIES || !shard.has_map() {
+        let shard = Arc::clone(&self.local.shard);
+        if !shard.has_map() {
             return None;
         }
-        let settings = settings::due(&shard, &workspace.record, level).filter(|payload| entry::frees_space(payload));
+        let settings = settings::due(&shard, &workspace.record).filter(|payload| entry::frees_space(payload));
         settings.or_else(|| self.due_settlement()).or_else(|| {
             let now_ms = self.stamp(term).ok()?;
             let undoable_ms = self.expiry_delay(workspace)?.kept_retention_ms.saturating_sub(shard.limits().retention_ms).max(0);
@@ -53,7 +52,7 @@ impl Runner {
     /// Proposes to forget the series in which the compactor has found no samples. The future tells whether that was applied. No write may be
     /// proposed while it runs, or the entry has no effect.
     pub(super) fn propose_forgetting(&self, term: u64) -> Option<BoxFuture<'static, bool>> {
-        if !self.local.shard.has_empty_series() || self.meta.get().level < LEVEL_FORGET_SERIES {
+        if !self.local.shard.has_empty_series() {
             return None;
         }
         let (shard, group) = (Arc::clone(&self.local.shard), self.local.group.clone());

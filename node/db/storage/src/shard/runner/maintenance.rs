@@ -4,7 +4,6 @@ use super::{Runner, settings};
 use bytes::Bytes;
 use cluster::view::Workspace;
 use futures::future::BoxFuture;
-use meta::LEVEL_USAGE;
 use std::sync::Arc;
 use tsdb::entry::RulesVersion;
 
@@ -12,7 +11,7 @@ impl Runner {
     /// The next entry that brings the shard's settings up to date with the workspace's, or its time back to the cluster's.
     pub(super) fn due_settings(&self) -> Option<Bytes> {
         let workspace = self.meta.workspace(self.local.workspace.as_str())?;
-        settings::due(&self.local.shard, &workspace.record, self.meta.get().level).or_else(|| {
+        settings::due(&self.local.shard, &workspace.record).or_else(|| {
             let now_ms = self.time.now().ok()?;
             self.meta.steps_back(self.local.shard.time_ms(), now_ms).then(|| tsdb::entry::step_back(now_ms))
         })
@@ -40,16 +39,15 @@ impl Runner {
             return Some(entry);
         }
         let shard = Arc::clone(&self.local.shard);
-        let takes_budgets = self.meta.get().level >= LEVEL_USAGE;
-        // With them the count of active series begins: before the map, and so before any sample, it misses none.
-        if takes_budgets && shard.budgets_version() == 0 {
+        // With budgets the count of active series begins: before the map, and so before any sample, it misses none.
+        if shard.budgets_version() == 0 {
             return self.local.desk.due(&shard);
         }
         if !shard.has_map() {
             let first = workspace.record.first_map(self.local.id.0);
             return (!first.is_empty()).then(|| tsdb::entry::open(workspace.record.placement_key, &first));
         }
-        if takes_budgets && let Some(entry) = self.local.desk.due(&shard) {
+        if let Some(entry) = self.local.desk.due(&shard) {
             return Some(entry);
         }
         let now = self.stamp(term).ok()?;

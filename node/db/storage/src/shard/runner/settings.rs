@@ -4,30 +4,19 @@ use bytes::Bytes;
 use meta::ingest::FailoverTimeout;
 use meta::quotas::IMPORTED_SERIES_PER_DAY_DEFAULT;
 use meta::state::{self, WorkspaceRecord};
-use meta::{LEVEL_WRITE_RULES_V2, LEVEL_WRITE_RULES_V3, LEVEL_WRITE_RULES_V4, LEVEL_WRITE_RULES_V5, LEVEL_WRITE_RULES_V6};
 use tsdb::Shard;
 use tsdb::entry::{self, Budget, Limits, RulesVersion};
 use tsdb::forward::{ForwardEntry, Start};
 
-/// Returns the next entry to propose in a cluster of feature level `level`, or `None` if the shard is up to date.
-pub(super) fn due(shard: &Shard, workspace: &WorkspaceRecord, level: u32) -> Option<Bytes> {
+/// Returns the next entry to propose, or `None` if the shard is up to date.
+pub(super) fn due(shard: &Shard, workspace: &WorkspaceRecord) -> Option<Bytes> {
     let state::Limits { version, out_of_order_window_ms, late_window_ms, retention_ms, exemplars_max } = workspace.limits;
     let applied_version = shard.limits().version;
     if applied_version < version {
         return Some(entry::set_limits(&Limits { version, out_of_order_window_ms, late_window_ms, retention_ms, exemplars_max }));
     }
-    if level < LEVEL_WRITE_RULES_V2 {
-        return None;
-    }
-    let rules_version = match level {
-        LEVEL_WRITE_RULES_V6.. => RulesVersion::V6,
-        LEVEL_WRITE_RULES_V5.. => RulesVersion::V5,
-        LEVEL_WRITE_RULES_V4.. => RulesVersion::V4,
-        LEVEL_WRITE_RULES_V3.. => RulesVersion::V3,
-        _ => RulesVersion::V2,
-    };
-    if shard.rules_version() < rules_version {
-        return Some(entry::enable_version(rules_version));
+    if shard.rules_version() < RulesVersion::V6 {
+        return Some(entry::enable_version(RulesVersion::V6));
     }
     let forwarding = &workspace.service.forwarding;
     if shard.forwarding_version() < forwarding.version {
@@ -39,7 +28,7 @@ pub(super) fn due(shard: &Shard, workspace: &WorkspaceRecord, level: u32) -> Opt
         return None;
     }
     let ingest = &workspace.service.ingest;
-    if level >= LEVEL_WRITE_RULES_V5 && shard.ha_keeps_unmatched() != ingest.ha_keep_unmatched {
+    if shard.ha_keeps_unmatched() != ingest.ha_keep_unmatched {
         return Some(entry::set_ha_keep_unmatched(ingest.ha_keep_unmatched));
     }
     let timeout_ms = ingest.ha_failover_timeout.map(FailoverTimeout::as_ms);

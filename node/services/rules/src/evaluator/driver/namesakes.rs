@@ -9,7 +9,6 @@ use crate::evaluator::orphans::KEY_DISTANCE_MAX;
 use crate::evaluator::scheduler::Assignment;
 use crate::evaluator::state::{Commit, Edit};
 use db_client::CallError;
-use meta::LEVEL_RULE_ALERTS;
 use rule_definitions::definition::Group;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -26,7 +25,7 @@ impl Driver {
         }
         self.note_added_rules(&assignment.group);
         let found = self.read(|state| (!state.rules.is_empty()).then_some((state.sequence + 1, state.cursor))).flatten();
-        if let Some((sequence, cursor)) = found.filter(|_| self.node.metadata.view().get().level >= LEVEL_RULE_ALERTS) {
+        if let Some((sequence, cursor)) = found {
             let (before, after) = (self.aligned.as_ref().map(|group| self.links(group)).unwrap_or_default(), self.links(&assignment.group));
             let edits = plan(&self.stored_links(), &before, &after);
             if !edits.is_empty() {

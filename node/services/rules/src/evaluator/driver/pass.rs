@@ -53,7 +53,7 @@ impl Driver {
         let began = Instant::now();
         let is_repeat = self.may_have_written;
         let may_move = pass.turns.is_empty() && !self.has_many_alerts();
-        let store = match may_move && (unimported.is_empty() || node.metadata.view().get().level >= meta::LEVEL_OUTAGES) {
+        let store = match may_move {
             true => self.placement.choose(&*node.local, &*node.metadata, &*node.peers),
             false => node.local.store_id(),
         };
@@ -213,10 +213,8 @@ impl Driver {
         let (mut edits, mut values) = (Vec::new(), Vec::new());
         for (compiled, result) in group.compiled.iter().zip(results).filter(|(_, result)| !result.changes.is_empty()) {
             let (rule, mut is_linked) = (compiled.key, false);
-            if self.is_upgraded() {
-                let alerts = self.read(|state| state.rules.get(&rule).map(|rule| rule.alerts.clone())).flatten().unwrap_or_default();
-                alerts.0.account_for_timing(&mut result.changes, timing);
-            }
+            let alerts = self.read(|state| state.rules.get(&rule).map(|rule| rule.alerts.clone())).flatten().unwrap_or_default();
+            alerts.0.account_for_timing(&mut result.changes, timing);
             for change in std::mem::take(&mut result.changes) {
                 if let Change::Value { key, value_bits } = change {
                     values.push(((rule, key), value_bits));

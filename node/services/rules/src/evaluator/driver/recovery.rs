@@ -7,19 +7,16 @@ use crate::evaluator::state::Edit;
 use crate::evaluator::status::Progress;
 use alerting::rules::{Alert, AlertState, Change};
 use db_client::CallError;
-use meta::LEVEL_WAITING_ALERTS;
 use model::Timestamp;
 use model::time::duration;
 use rule_definitions::definition::Group;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
 
 const POLL: Duration = Duration::from_secs(1);
 /// The least pause between two plans of a group that waits for other groups.
 const POLL_MIN: Duration = Duration::from_millis(50);
-const UPGRADE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// A failover or an impaired node delays a slot by at most this much.
 const FAILOVER_MS_MAX: i64 = 15_000;
 
@@ -47,7 +44,7 @@ impl Driver {
         let plan = gate.plan(&self.cursors, position).await?;
         let recovery = &gate.leader.evaluator().recovery;
         let progressed = recovery.progressed.notified();
-        recovery.store_backlogs(gate.node, gate.leader).await?;
+        recovery.store_backlogs(gate.leader).await?;
         self.cursors = Arc::new(plan.cursors);
         let awaits_rules = plan.waits.values().any(|wait| wait.reason == SlotWait::Producer);
         self.report_waits(plan.waits, now_ms);
@@ -96,31 +93,12 @@ impl Driver {
         }
     }
 
-    /// Whether all nodes can store how far rules are, and keep late alerts firing.
-    pub(super) fn is_upgraded(&self) -> bool {
-        self.node.metadata.view().get().level >= LEVEL_WAITING_ALERTS
-    }
-
-    /// Waits briefly for the feature level if this node was the last to be upgraded. Below it, a replay can lose a short incident.
-    pub(super) async fn await_upgrade(&self) {
-        let own_level = self.node.local.config().node.reported_level.unwrap_or(meta::LEVEL);
-        let is_imminent = || {
-            let meta = self.node.metadata.view().get();
-            let others = meta.stores.iter().filter(|(store, _)| **store != self.node.local.store_id().0);
-            others.map(|(_, record)| record.report.level).chain([own_level]).all(|level| level >= LEVEL_WAITING_ALERTS)
-        };
-        let deadline = Instant::now() + UPGRADE_WAIT_MAX;
-        while !self.is_upgraded() && is_imminent() && Instant::now() < deadline {
-            tokio::time::sleep(POLL_MIN).await;
-        }
-    }
-
     /// Returns the edits that store `cursors`.
     pub(super) fn cursor_edits(&self, cursors: &RuleCursors) -> Vec<Edit> {
         let rules = cursors.earliest();
         let edits = self.read(|state| {
             let outdated = state.gaps.keys().map(|rule| Edit::SetGaps { rule: *rule, gaps: Vec::new() });
-            outdated.chain((self.is_upgraded() && state.waiting != rules).then_some(Edit::SetWaiting { rules })).collect()
+            outdated.chain((state.waiting != rules).then_some(Edit::SetWaiting { rules })).collect()
         });
         edits.unwrap_or_default()
     }

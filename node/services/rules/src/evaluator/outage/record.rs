@@ -11,7 +11,6 @@ use crate::evaluator::state::{Command, State};
 use crate::group::{Leader, outages_seen_by};
 use db_client::CallError;
 use futures::future::join_all;
-use meta::{LEVEL_OUTAGES, LEVEL_WAITING_ALERTS};
 use model::Timestamp;
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,7 +78,7 @@ impl Recovery {
             record.compared_at = Some(Instant::now());
         }
         Outage::join(&mut record.ended);
-        if record.ended != stored && node.metadata.view().get().level >= LEVEL_OUTAGES {
+        if record.ended != stored {
             propose(leader, Command::SetOutages(record.ended.clone())).await?;
         }
         let mut outages = record.ended.iter().copied().chain(record.ongoing).collect();
@@ -102,12 +101,12 @@ impl Recovery {
     }
 
     /// Replicates when the lags of targets last shrank, so that a new leader goes on waiting for those backlogs and for no others.
-    pub(crate) async fn store_backlogs(&self, node: &RulesHandle, leader: &Leader) -> Result<(), CallError> {
+    pub(crate) async fn store_backlogs(&self, leader: &Leader) -> Result<(), CallError> {
         // One group does this for all.
         let Ok(_record) = self.record.try_lock() else { return Ok(()) };
         let known = self.surveys.backlogs.lock().clone();
         let is_newer = leader.read(|state| known.is_newer_than(&state.evaluator.backlogs));
-        if is_newer && node.metadata.view().get().level >= LEVEL_WAITING_ALERTS {
+        if is_newer {
             propose(leader, Command::SetBacklogs(known)).await?;
         }
         Ok(())
@@ -122,7 +121,6 @@ async fn confirm(node: &Arc<RulesHandle>, leader: &Leader, observed: &[Outage], 
         return suspected;
     }
     let witnesses = node.peers.others().into_keys().filter(|store| node.peers.health().is_current(*store));
-    // A node of an earlier release answers with an error.
     let answers = join_all(witnesses.map(|store| outages_seen_by(node, store, leader.workspace(), ASK_INTERVAL))).await;
     answers.into_iter().flatten().fold(suspected, |common, seen| intersection(&common, &seen))
 }

@@ -3,7 +3,6 @@
 use super::SILENCE_MS_MAX;
 use crate::RulesHandle;
 use crate::group::report_refusals;
-use meta::LEVEL_WAITING_ALERTS;
 use model::Timestamp;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -55,9 +54,6 @@ impl RulesHandle {
         let Ok(now_ms) = self.metadata.time().estimate() else { return };
         let Some(span) = self.refused_writes.note(workspace, now_ms) else { return };
         let meta = self.metadata.view().get();
-        if meta.level < LEVEL_WAITING_ALERTS {
-            return;
-        }
         let readers = meta.workspaces.values().filter(|one| one.id == workspace || one.service.readable_sources().contains(&workspace));
         for reader in readers {
             let reader = reader.id.clone();

@@ -13,9 +13,9 @@ const SET_TIMEOUT: u8 = 13;
 const SET_KEEP_UNMATCHED: u8 = 27;
 
 /// Applies all entries that are due and returns their kinds.
-fn catch_up(shard: &Shard, state: &MetaState, level: u32) -> Vec<u8> {
+fn catch_up(shard: &Shard, state: &MetaState) -> Vec<u8> {
     let apply_next = || {
-        let entry = due(shard, &state.workspaces["w"], level)?;
+        let entry = due(shard, &state.workspaces["w"])?;
         let index = shard.applied().map_or(0, |point| point.index + 1);
         shard.apply(LogPoint { term: 1, leader: ReplicaId(1), index }, &entry).unwrap();
         Some(entry[1])
@@ -30,35 +30,31 @@ fn set_timeout(state: &mut MetaState, timeout: Option<&str>) {
 }
 
 #[test]
-fn c1_new_entries_wait_for_the_feature_level_and_outdated_metadata_reverts_nothing() {
+fn c1_a_shard_gets_the_newest_write_rules_and_outdated_metadata_reverts_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let options = DbOptions { path: dir.path().to_path_buf(), memory_bytes: 8 << 20, seal: Seal::identity(), faults: FaultPlan::default() };
     let identity = ShardIdentity { shard: ShardId(1), replica: ReplicaId(1), workspace: WorkspaceId::new("w") };
     let shard = Shard::open(Db::open(options).unwrap().create_shard(identity).unwrap(), ShardConfig::default()).unwrap();
     let mut state = testing::founded(&[""]);
     testing::workspace(&mut state, "w", 1);
-    assert_eq!(catch_up(&shard, &state, LEVEL_WRITE_RULES_V2 - 1), [SET_LIMITS]);
-    assert_eq!(catch_up(&shard, &state, LEVEL_WRITE_RULES_V2), [ENABLE_VERSION]);
+    assert_eq!(shard.rules_version(), RulesVersion::V1);
+    assert_eq!(catch_up(&shard, &state), [SET_LIMITS, ENABLE_VERSION]);
+    assert_eq!(shard.rules_version(), RulesVersion::V6);
 
     let outdated = state.clone();
     set_timeout(&mut state, Some("2m"));
-    assert_eq!(catch_up(&shard, &state, LEVEL_WRITE_RULES_V2), [SET_LIMITS, SET_TIMEOUT]);
-    assert!(catch_up(&shard, &outdated, LEVEL_WRITE_RULES_V2).is_empty());
+    assert_eq!(catch_up(&shard, &state), [SET_LIMITS, SET_TIMEOUT]);
+    assert!(catch_up(&shard, &outdated).is_empty());
     assert_eq!(shard.ha_failover_timeout_ms(), Some(120_000));
     set_timeout(&mut state, None);
-    assert_eq!(catch_up(&shard, &state, LEVEL_WRITE_RULES_V2), [SET_LIMITS, SET_TIMEOUT]);
-    assert_eq!((shard.ha_failover_timeout_ms(), shard.rules_version()), (None, RulesVersion::V2));
-    assert_eq!(catch_up(&shard, &state, LEVEL_WRITE_RULES_V3), [ENABLE_VERSION]);
-    assert_eq!(shard.rules_version(), RulesVersion::V3);
-    assert_eq!((catch_up(&shard, &state, LEVEL_WRITE_RULES_V4), shard.rules_version()), (vec![ENABLE_VERSION], RulesVersion::V4));
-    assert_eq!((catch_up(&shard, &state, LEVEL_WRITE_RULES_V5), shard.rules_version()), (vec![ENABLE_VERSION], RulesVersion::V5));
+    assert_eq!(catch_up(&shard, &state), [SET_LIMITS, SET_TIMEOUT]);
+    assert_eq!(shard.ha_failover_timeout_ms(), None);
 
     let outdated = state.clone();
     let command = ServiceCommand::PutIngestRules { rules: IngestRecord { ha_keep_unmatched: true, ..IngestRecord::default() } };
     state.apply(MetaCommand::Serve { id: "w".to_owned(), command, token: None, now_ms: 1 });
-    assert_eq!(catch_up(&shard, &state, LEVEL_WRITE_RULES_V5), [SET_LIMITS, SET_KEEP_UNMATCHED]);
-    assert!(catch_up(&shard, &outdated, LEVEL_WRITE_RULES_V5).is_empty() && shard.ha_keeps_unmatched());
-    assert_eq!((catch_up(&shard, &state, LEVEL_WRITE_RULES_V6), shard.rules_version()), (vec![ENABLE_VERSION], RulesVersion::V6));
+    assert_eq!(catch_up(&shard, &state), [SET_LIMITS, SET_KEEP_UNMATCHED]);
+    assert!(catch_up(&shard, &outdated).is_empty() && shard.ha_keeps_unmatched());
 }
 
 #[test]
