@@ -1,6 +1,6 @@
 //! The audit log: what was asked of the control plane and what was denied, kept by the meta group beside its state.
 //!
-//! From [`LEVEL_AUDIT`](crate::LEVEL_AUDIT) on, nodes send each record with a [`Put`], and the first one moves the log into the form that
+//! From feature level 9 on, nodes send each record with a [`Put`], and the first one moves the log into the form that
 //! `records` describes. Until then they send a [`Batch`], and the log keeps the newest changes, reads and denials in three queues.
 //!
 //! The log is read by a command too, so the response includes all earlier records, whichever node is asked.

@@ -1,6 +1,6 @@
 //! Backup, verification, removal and restore as jobs of the meta group. One job runs at a time, so removal never races with a backup.
 //!
-//! Nothing here is written before the cluster's level is [`LEVEL_BACKUP`](super::LEVEL_BACKUP).
+//! Nothing here is written before the cluster's level is 8.
 
 mod catalog;
 mod origin;
@@ -42,15 +42,14 @@ pub struct BackupState {
     /// The backups in the store.
     #[serde(skip_serializing_if = "Catalog::is_empty")]
     pub catalog: Catalog,
-    /// Not written before the level [`LEVEL_RESTORED_SESSIONS`](super::LEVEL_RESTORED_SESSIONS).
+    /// Not written before feature level 9.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restored_sessions: Option<RestoredSessions>,
-    /// By workspace, the recent times at which its retention was lowered, oldest first. Not written before the level
-    /// [`LEVEL_RETENTION_GRACE`](super::LEVEL_RETENTION_GRACE).
+    /// By workspace, the recent times at which its retention was lowered, oldest first. Not written before feature level 10.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub lowered_retentions: BTreeMap<String, Vec<i64>>,
     /// A backup in this cluster's folder that a copy of it, or its original, has made. Nothing is removed until an operator confirms the
-    /// cluster. Not written before the level [`LEVEL_CLONES`](super::LEVEL_CLONES).
+    /// cluster. Not written before feature level 10.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub foreign: Option<String>,
     /// The job ID up to which all backups count as this cluster's own; from the same level on.
@@ -152,11 +151,10 @@ pub struct Restore {
     pub shards: u32,
     /// Whether to go on past damaged objects.
     pub skips_damaged: bool,
-    /// Whether access keys, tokens and roles come back disabled; from the level
-    /// [`LEVEL_DISABLED_CREDENTIALS`](super::LEVEL_DISABLED_CREDENTIALS) on.
+    /// Whether access keys, tokens and roles come back disabled; from feature level 10 on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub disables_credentials: bool,
-    /// The retention of restored workspaces that had a shorter one; from the level [`LEVEL_GAPS`](super::LEVEL_GAPS) on.
+    /// The retention of restored workspaces that had a shorter one; from feature level 9 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention_ms: Option<i64>,
     /// Whether a workspace may come back without samples because all are past retention; from the same level on.
@@ -198,7 +196,7 @@ pub struct Job {
     pub progress: Progress,
     /// The shards that a running backup has uploaded.
     pub shards: Vec<UploadedShard>,
-    /// What a backup leaves out. Empty before the cluster's level is [`LEVEL_BACKUP_CATALOG`](super::LEVEL_BACKUP_CATALOG).
+    /// What a backup leaves out. Empty before the cluster's level is 9.
     #[serde(default, skip_serializing_if = "Omissions::is_empty")]
     pub omissions: Omissions,
     /// The workspaces that a restore has created or taken over.
@@ -215,13 +213,12 @@ pub struct Progress {
     pub total_bytes: u64,
     /// Samples that a restore left out because they are past retention.
     pub expired_samples: u64,
-    /// Samples that a restore left out because a wrong clock dated them in the future; from the level [`LEVEL_CLOCK`](super::LEVEL_CLOCK) on.
+    /// Samples that a restore left out because a wrong clock dated them in the future; from feature level 9 on.
     #[serde(default, skip_serializing_if = "crate::state::is_zero")]
     pub future_samples: u64,
     /// One message for each of the first [`DAMAGED_MAX`] damaged or missing objects.
     pub damaged: Vec<String>,
-    /// The gaps of the first [`DAMAGED_MAX`] workspaces that have any, in a backup that was created or verified; from the level
-    /// [`LEVEL_GAPS`](super::LEVEL_GAPS) on.
+    /// The gaps of the first [`DAMAGED_MAX`] workspaces that have any, in a backup that was created or verified; from feature level 9 on.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub gaps: BTreeMap<String, Vec<Gap>>,
     /// The workspaces that the job has left out; from level 9 on.
@@ -280,17 +277,17 @@ pub enum BackupCommand {
         /// The shard, if it is complete.
         shard: Option<UploadedShard>,
     },
-    /// Continues a running backup without a workspace. Needs [`LEVEL_BACKUP_CATALOG`](super::LEVEL_BACKUP_CATALOG).
+    /// Continues a running backup without a workspace.
     LeaveOut {
         /// The workspace and the reason.
         left_out: LeftOut,
     },
-    /// Changes the catalog. Needs [`LEVEL_BACKUP_CATALOG`](super::LEVEL_BACKUP_CATALOG).
+    /// Changes the catalog.
     Catalog {
         /// The change.
         change: CatalogChange,
     },
-    /// Records a backup that another cluster has made in this one's folder. Needs [`LEVEL_CLONES`](super::LEVEL_CLONES).
+    /// Records a backup that another cluster has made in this one's folder.
     Foreign {
         /// The backup's ID.
         backup: String,
@@ -337,7 +334,7 @@ pub enum BackupCommand {
         /// The definition.
         definition: Definition,
     },
-    /// Adds a paused scraper to a restored workspace, unless its ID exists. Needs [`LEVEL_SCRAPERS`](super::LEVEL_SCRAPERS).
+    /// Adds a paused scraper to a restored workspace, unless its ID exists.
     PutScraper {
         /// The workspace.
         workspace: String,
@@ -346,7 +343,7 @@ pub enum BackupCommand {
         /// The scraper, sealed for that workspace.
         scraper: Box<crate::scraper::Scraper>,
     },
-    /// Records samples that a restore cannot bring back; from the level [`LEVEL_GAPS`](super::LEVEL_GAPS) on.
+    /// Records samples that a restore cannot bring back; from feature level 9 on.
     AddGap {
         /// The workspace.
         workspace: String,

@@ -58,12 +58,6 @@ pub fn check(id: &str) -> Result<(), InvalidId> {
     if id.to_ascii_lowercase().starts_with(GENERATED_PREFIX) { Err(InvalidId::Generated) } else { Ok(()) }
 }
 
-/// Returns the feature level from which an operator can choose `id`.
-#[must_use]
-pub fn level_of(id: &str) -> u32 {
-    if check(id) == Err(InvalidId::Generated) { LEVEL_AMP_IDS } else { LEVEL_CHOSEN_IDS }
-}
-
 /// Checks that an operator can choose `id`.
 ///
 /// # Errors
@@ -80,7 +74,8 @@ pub fn check_explicit(id: &str) -> Result<(), InvalidId> {
 
 impl MetaState {
     pub(crate) fn is_chosen(&self, id: &str) -> bool {
-        self.level >= level_of(id) && check_explicit(id).is_ok()
+        let level = if check(id) == Err(InvalidId::Generated) { LEVEL_AMP_IDS } else { LEVEL_CHOSEN_IDS };
+        self.level >= level && check_explicit(id).is_ok()
     }
 
     /// Returns what keeps a new workspace from having this ID and alias, other than a workspace with the same ID.

@@ -49,7 +49,7 @@ pub enum Pause {
     Recovery,
 }
 
-/// A change of the [`ColdRecord`]. Requires [`LEVEL_COLD`].
+/// A change of the [`ColdRecord`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum ColdCommand {

@@ -75,7 +75,7 @@ pub struct Expectation {
     pub author: Option<String>,
 }
 
-/// A command with a precondition. Requires [`LEVEL_CONDITIONAL`](crate::LEVEL_CONDITIONAL).
+/// A command with a precondition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Conditional {

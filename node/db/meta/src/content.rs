@@ -1,6 +1,6 @@
 //! The contents of rule files, Alertmanager definitions and the configurations of scrapers.
 //!
-//! Commands and backups carry a content inline. From [`LEVEL_SMALL_STATE`] on, the state holds only its ID, and the replicas of the meta
+//! Commands and backups carry a content inline. From feature level 9 on, the state holds only its ID, and the replicas of the meta
 //! group store the content beside the state.
 
 use crate::service::Definition;

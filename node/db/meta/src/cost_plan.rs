@@ -1,4 +1,4 @@
-//! The marks of the drop and retention rules that a cost plan has generated. Stored from [`LEVEL_COST_PLANS`](super::LEVEL_COST_PLANS) on.
+//! The marks of the drop and retention rules that a cost plan has generated. Stored from feature level 9 on.
 
 use crate::ingest::IngestRecord;
 use model::Timestamp;

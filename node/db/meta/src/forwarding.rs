@@ -1,4 +1,4 @@
-//! The remote write destinations of a workspace, from [`LEVEL_FORWARDING`](crate::LEVEL_FORWARDING) on. Shards keep their cursors.
+//! The remote write destinations of a workspace, from feature level 10 on. Shards keep their cursors.
 
 use crate::grants::Author;
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,6 @@
 //! Time ranges in which a workspace is known to lack samples. Reads report them, and backups carry them.
 //!
-//! A gap ends when an operator accepts it, or when retention has passed it. None is stored before the cluster's level is
-//! [`LEVEL_GAPS`](super::LEVEL_GAPS).
+//! A gap ends when an operator accepts it, or when retention has passed it. None is stored before the cluster's level is 9.
 
 use crate::service::ServiceRecord;
 use crate::state::WorkspaceRecord;
@@ -22,8 +21,7 @@ pub enum GapCause {
     UnfinishedRestore,
     /// An operator accepted the loss of every complete copy of a shard.
     LostShard,
-    /// A recovery continued a shard from a copy that ends at the start of the gap. Needs
-    /// [`LEVEL_OUTDATED_COPIES`](super::LEVEL_OUTDATED_COPIES).
+    /// A recovery continued a shard from a copy that ends at the start of the gap. Needs feature level 10.
     OutdatedCopy,
     /// An operator cancelled the restore.
     CancelledRestore,

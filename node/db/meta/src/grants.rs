@@ -1,5 +1,5 @@
 //! Scrapers, and rules that read other workspaces, run without a principal. Their authors are kept so that the status can report those
-//! who have lost the permission, and each rule group has its own grant. Nothing here is written before [`LEVEL_GRANTS`](crate::LEVEL_GRANTS).
+//! who have lost the permission, and each rule group has its own grant. Nothing here is written before feature level 10.
 
 use crate::service::ServiceRecord;
 use crate::{MetaResponse, MetaState};
@@ -83,12 +83,6 @@ impl ServiceRecord {
         let of_group = |(name, group): (&String, &GroupAuthor)| name.len() + group.sources.iter().map(String::len).sum::<usize>();
         let of_groups = |groups: &BTreeMap<String, GroupAuthor>| groups.len() * AUTHOR_BYTES + groups.iter().map(of_group).sum::<usize>();
         self.rule_authors.iter().map(|(namespace, groups)| namespace.len() + of_groups(groups)).sum()
-    }
-
-    /// Removes what a node below [`LEVEL_GRANTS`](crate::LEVEL_GRANTS) cannot decode. Groups that lose their grant must be stored again.
-    pub fn clear_authors(&mut self) {
-        self.rule_authors.clear();
-        self.scrapers.values_mut().for_each(|scraper| scraper.author = None);
     }
 }
 

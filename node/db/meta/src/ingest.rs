@@ -7,7 +7,7 @@ use model::time::{TimeError, format_duration, parse_duration};
 use relabel::RelabelRule;
 use serde::{Deserialize, Serialize};
 
-/// Rules of one workspace. Older binaries cannot read them: they are set from the level [`LEVEL_QUOTAS`](super::LEVEL_QUOTAS) on.
+/// Rules of one workspace. Set from feature level 3 on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct IngestRecord {
@@ -16,11 +16,10 @@ pub struct IngestRecord {
     /// Whether of several senders that say by `cluster` and `__replica__` that they send the same one is followed at a time.
     pub ha_deduplication: bool,
     /// How long the elected replica must be silent before another one is elected. Without it, the timeout follows the scrape interval.
-    /// Set from the level [`LEVEL_WRITE_RULES_V2`](super::LEVEL_WRITE_RULES_V2) on.
+    /// Set from feature level 8 on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ha_failover_timeout: Option<FailoverTimeout>,
-    /// Whether a series is stored from another replica if the elected one does not send it. Set from the level
-    /// [`LEVEL_WRITE_RULES_V5`](super::LEVEL_WRITE_RULES_V5) on.
+    /// Whether a series is stored from another replica if the elected one does not send it. Set from feature level 11 on.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub ha_keep_unmatched: bool,
     /// The metrics that generated rules drop. See [`Self::index_generated`].

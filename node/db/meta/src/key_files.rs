@@ -1,7 +1,7 @@
 //! What the meta group knows of the nodes' key files. It has only the IDs of keys.
 //!
 //! Each store reports the keys that it has and those that its disk needs. When all have the same new key last, the cluster switches to it.
-//! Nothing here is written before the cluster's level is [`LEVEL_KEY_FILES`](crate::LEVEL_KEY_FILES).
+//! Nothing here is written before the cluster's level is 11.
 
 use crate::MetaState;
 use auth::directory::SealedSecret;

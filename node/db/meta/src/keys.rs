@@ -48,7 +48,7 @@ impl Shredding {
     }
 }
 
-/// What is changed of wrapped keys. Not written before the cluster's level is [`LEVEL_KEYS`](super::LEVEL_KEYS).
+/// What is changed of wrapped keys. Not written before the cluster's level is 4.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum KeyCommand {
@@ -56,8 +56,8 @@ pub enum KeyCommand {
     Replace {
         /// Which workspace.
         id: String,
-        /// The wrapped newest key that this was made from: nothing changes if there is another one. From the level
-        /// [`LEVEL_KEY_REPAIR`](super::LEVEL_KEY_REPAIR) on, it is empty for a workspace that has none.
+        /// The wrapped newest key that this was made from: nothing changes if there is another one. From feature level 11
+        /// on, it is empty for a workspace that has none.
         replaces: String,
         /// The wrapped newest key.
         wrapped_key: String,
@@ -73,7 +73,7 @@ pub enum KeyCommand {
         /// The revision.
         revision: u64,
     },
-    /// Reports the keys of a store's key file; from the level [`LEVEL_KEY_FILES`](super::LEVEL_KEY_FILES) on.
+    /// Reports the keys of a store's key file; from feature level 11 on.
     Report {
         /// Which store.
         store_id: u64,

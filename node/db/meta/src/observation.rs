@@ -8,7 +8,7 @@ use model::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What interrupted the recording of queries. Empty before the cluster's level is [`LEVEL_QUERY_USAGE`].
+/// What interrupted the recording of queries. Empty before the cluster's level is 9.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Observation {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 /// Bytes of all attribute names in the settings of one workspace.
 pub const ATTRIBUTE_NAMES_BYTES_MAX: usize = 16 << 10;
 
-/// The OTLP settings of one workspace, stored from [`LEVEL_OTLP`](super::LEVEL_OTLP) on.
+/// The OTLP settings of one workspace, stored from feature level 8 on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct OtlpSettings {
@@ -100,12 +100,6 @@ impl OtlpSettings {
     #[must_use]
     pub fn is_default(&self) -> bool {
         *self == Self::default()
-    }
-
-    /// The feature level that a cluster needs to store these settings.
-    #[must_use]
-    pub fn level(&self) -> u32 {
-        if self.delta == Delta::Counter { crate::LEVEL_DELTA_COUNTERS } else { crate::LEVEL_OTLP }
     }
 
     /// A warning for whoever stores these settings, if they make rates wrong. The argument is the node's feature `use-start-timestamps`.

@@ -6,7 +6,7 @@ use model::ShardId;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most replica changes in progress in the whole cluster, below [`LEVEL_CHANGES_PER_STORE`].
+/// The most replica changes in progress in the whole cluster, below feature level 9.
 pub const CHANGES_MAX: usize = 4;
 /// Replicas under way to one store at most.
 pub const ARRIVALS_MAX: usize = 2;

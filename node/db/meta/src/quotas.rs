@@ -1,7 +1,7 @@
 //! What a workspace may take: limits that its owner or an operator sets, beside those of label sets, which AMP's configuration has.
 
+use super::MetaResponse;
 use super::state::MetaState;
-use super::{LEVEL_QUERY_RATE, LEVEL_QUOTAS, LEVEL_USAGE, LEVEL_WRITE_RULES_V3, MetaResponse};
 use model::limits::LABELS_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -67,20 +67,6 @@ impl Quotas {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
-    }
-
-    /// The cluster's level from which on all of its nodes can read them.
-    #[must_use]
-    pub fn level(&self) -> u32 {
-        if self.max_imported_series_per_day.is_some() {
-            return LEVEL_WRITE_RULES_V3;
-        }
-        if self.query_rate.is_some() {
-            return LEVEL_QUERY_RATE;
-        }
-        let &Self { max_query_concurrency, max_samples_per_query, max_query_range_ms, .. } = self;
-        let of_queries = Self { max_query_concurrency, max_samples_per_query, max_query_range_ms, ..Self::default() };
-        if *self == of_queries { LEVEL_QUOTAS } else { LEVEL_USAGE }
     }
 
     /// Reads what a user gives: names and numbers. 0 and `null` are no limit.
@@ -211,20 +197,6 @@ mod tests {
         let shown = quotas.shown();
         assert_eq!(shown.as_object().unwrap().len(), Quotas::NAMES.len());
         assert_eq!(read(shown), Ok(quotas));
-    }
-
-    #[test]
-    fn limits_of_queries_alone_are_read_by_binaries_that_know_no_others() {
-        assert_eq!(Quotas::default().level(), LEVEL_QUOTAS);
-        assert_eq!(
-            read(json!({"max_query_concurrency": 1, "max_samples_per_query": 2, "max_query_range_ms": 3})).unwrap().level(),
-            LEVEL_QUOTAS
-        );
-        assert_eq!(read(json!({"max_query_concurrency": 1, "query_rate": 2})).unwrap().level(), LEVEL_QUERY_RATE);
-        assert_eq!(read(json!({"max_imported_series_per_day": 1, "query_rate": 2})).unwrap().level(), LEVEL_WRITE_RULES_V3);
-        for name in Quotas::NAMES.iter().filter(|name| !name.contains("query") && !name.contains("imported")) {
-            assert_eq!(read(json!({"ingestion_rate": 1, *name: 5})).unwrap().level(), LEVEL_USAGE, "{name}");
-        }
     }
 
     #[test]

@@ -42,7 +42,7 @@ pub struct Survey {
     /// The time of the last entry of its replicas of shards, running or broken.
     #[serde(default)]
     pub times_ms: BTreeMap<u64, i64>,
-    /// The feature level of its binary; 0 before [`LEVEL_OUTDATED_COPIES`](crate::LEVEL_OUTDATED_COPIES).
+    /// The feature level of its binary; 0 before feature level 10.
     #[serde(default)]
     pub level: u32,
 }
@@ -124,8 +124,8 @@ pub struct GroupRecovery {
     pub restart: Option<Restart>,
     /// Whether more than the last writes may be missing.
     pub is_incomplete: bool,
-    /// The time from which samples may be missing, if the survivor is outdated. Raises the cluster to
-    /// [`LEVEL_OUTDATED_COPIES`](crate::LEVEL_OUTDATED_COPIES), which the binaries of all other stores must have.
+    /// The time from which samples may be missing, if the survivor is outdated. Raises the cluster to feature level 10,
+    /// which the binaries of all other stores must have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gap_from_ms: Option<i64>,
 }

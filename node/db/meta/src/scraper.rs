@@ -20,7 +20,7 @@ pub struct Scraper {
     /// Whether it waits for an update before it scrapes, as after a restore.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_paused: bool,
-    /// Who created or last updated it. From [`LEVEL_GRANTS`](crate::LEVEL_GRANTS) on.
+    /// Who created or last updated it. From feature level 10 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub author: Option<Author>,
 }
@@ -60,12 +60,12 @@ pub struct SealedConfiguration {
     pub data: String,
     /// The proposer's limit of scrapers in one workspace.
     pub scrapers_max: usize,
-    /// Who stores it. From [`LEVEL_GRANTS`](crate::LEVEL_GRANTS) on.
+    /// Who stores it. From feature level 10 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub author: Option<Author>,
 }
 
-/// A change of a scraper. Requires [`LEVEL_SCRAPERS`](crate::LEVEL_SCRAPERS).
+/// A change of a scraper.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum ScraperCommand {
@@ -96,7 +96,7 @@ pub enum ScraperCommand {
         /// The keys of the tags to remove.
         remove: Vec<String>,
     },
-    /// Pauses it until its next update. Requires [`LEVEL_GRANTS`](crate::LEVEL_GRANTS).
+    /// Pauses it until its next update.
     Pause,
     /// Deletes it.
     Delete,

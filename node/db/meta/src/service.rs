@@ -13,7 +13,7 @@ use super::versions::ConfigVersions;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The limit of [`ServiceRecord::document_bytes`] for one workspace. Before [`LEVEL_SMALL_STATE`](super::LEVEL_SMALL_STATE), all share it.
+/// The limit of [`ServiceRecord::document_bytes`] for one workspace. Before feature level 9, all share it.
 pub const DOCUMENT_BYTES_MAX: usize = 32 << 20;
 /// Tags of a workspace or a namespace.
 pub const TAGS_MAX: usize = 50;
@@ -30,17 +30,17 @@ pub struct ServiceRecord {
     pub rule_query_offset_s: Option<u32>,
     /// Whether retention or another value of the configuration was set by the user.
     pub is_configured: bool,
-    /// Days from the end of a day until it moves to the cold store. 0 keeps all days local, and `None` follows `cold.after`. From the level
-    /// [`LEVEL_COLD`](super::LEVEL_COLD) on.
+    /// Days from the end of a day until it moves to the cold store. 0 keeps all days local, and `None` follows `cold.after`. From
+    /// feature level 9 on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cold_after_days: Option<u32>,
-    /// Rules that keep some series for a shorter time; from the level [`LEVEL_IMPORT`](super::LEVEL_IMPORT) on.
+    /// Rules that keep some series for a shorter time; from feature level 8 on.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub retention_rules: Vec<RetentionRecord>,
     /// The first and last timestamp of the samples that a restore has yet to bring back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub missing_range: Option<(i64, i64)>,
-    /// The ranges that lack samples which no restore will bring back; from the level [`LEVEL_GAPS`](super::LEVEL_GAPS) on.
+    /// The ranges that lack samples which no restore will bring back; from feature level 9 on.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<Gap>,
     /// Whether the rules are not evaluated, as after a restore. The built-in alerts are never paused.
@@ -50,24 +50,22 @@ pub struct ServiceRecord {
     pub policy: Option<PolicyRecord>,
     /// Rule groups namespaces by name.
     pub rules: BTreeMap<String, Definition>,
-    /// The external labels and external Alertmanagers of its rules, as YAML. Set from [`LEVEL_RULER`](super::LEVEL_RULER) on.
+    /// The external labels and external Alertmanagers of its rules, as YAML. Set from feature level 8 on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rule_settings: Option<String>,
-    /// The revision of the state in which the rule settings were last set, or 0 if there are none. Set from
-    /// [`LEVEL_CONDITIONAL`](super::LEVEL_CONDITIONAL) on.
+    /// The revision of the state in which the rule settings were last set, or 0 if there are none. Set from feature level 9 on.
     #[serde(skip_serializing_if = "crate::state::is_zero")]
     pub rule_settings_revision: u64,
     /// The workspaces that all its rule groups may name in `source_tenants`: a caller who could read them has stored such a group. A
-    /// deleted workspace is removed. It grows from the level [`LEVEL_MIMIR_RULES`](super::LEVEL_MIMIR_RULES) until
-    /// [`LEVEL_GRANTS`](super::LEVEL_GRANTS).
+    /// deleted workspace is removed. It grows from feature level 9 until feature level 10.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub rule_sources: BTreeSet<String>,
-    /// The authors and grants of its groups that read other workspaces. From the level [`LEVEL_GRANTS`](super::LEVEL_GRANTS) on.
+    /// The authors and grants of its groups that read other workspaces. From feature level 10 on.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub rule_authors: RuleAuthors,
     /// The alert manager's definition.
     pub alert_manager: Option<Definition>,
-    /// The scrapers that write to it, by ID. From the level [`LEVEL_SCRAPERS`](super::LEVEL_SCRAPERS) on.
+    /// The scrapers that write to it, by ID. From feature level 9 on.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub scrapers: BTreeMap<String, Scraper>,
     /// Its remote write destinations.
@@ -83,7 +81,7 @@ pub struct ServiceRecord {
     /// How OpenTelemetry metrics are translated.
     #[serde(skip_serializing_if = "OtlpSettings::is_default")]
     pub otlp: OtlpSettings,
-    /// The deletes and lowered retentions of the last days. This and the next two are set from [`LEVEL_UNDO`](super::LEVEL_UNDO) on,
+    /// The deletes and lowered retentions of the last days. This and the next two are set from feature level 12 on,
     /// and are not in backups.
     #[serde(skip_serializing_if = "Removals::is_unused")]
     pub removals: Removals,
@@ -251,7 +249,7 @@ pub enum ServiceCommand {
         retention_ms: Option<i64>,
         /// How far behind a series' newest sample a write may be.
         out_of_order_window_ms: Option<i64>,
-        /// How far behind cluster time a series' newest sample may be; from the level [`LEVEL_WRITE_RULES_V2`](super::LEVEL_WRITE_RULES_V2) on.
+        /// How far behind cluster time a series' newest sample may be; from feature level 8 on.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         late_window_ms: Option<i64>,
         /// How far behind now rules are evaluated, in seconds.
@@ -259,12 +257,12 @@ pub enum ServiceCommand {
         /// All limits of label sets.
         label_set_limits: Option<Vec<LabelSetLimit>>,
     },
-    /// Sets [`ServiceRecord::cold_after_days`]; from the level [`LEVEL_COLD`](super::LEVEL_COLD) on.
+    /// Sets [`ServiceRecord::cold_after_days`]; from feature level 9 on.
     SetColdAfter {
         /// The new value.
         days: Option<u32>,
     },
-    /// Replaces the retention rules; from the level [`LEVEL_IMPORT`](super::LEVEL_IMPORT) on.
+    /// Replaces the retention rules; from feature level 8 on.
     PutRetentionRules {
         /// At most [`RULES_MAX`](super::retention::RULES_MAX) rules with different selectors.
         rules: Vec<RetentionRule>,
@@ -276,9 +274,9 @@ pub enum ServiceCommand {
         /// The end of the deleted range, exclusive.
         deleted_before_ms: i64,
     },
-    /// Evaluates paused rules again; from the level [`LEVEL_BACKUP`](super::LEVEL_BACKUP) on.
+    /// Evaluates paused rules again; from feature level 8 on.
     ResumeRules,
-    /// Stops reporting gaps; from the level [`LEVEL_GAPS`](super::LEVEL_GAPS) on.
+    /// Stops reporting gaps; from feature level 9 on.
     EndGaps {
         /// Gaps that reach this time stay.
         before_ms: i64,
@@ -306,7 +304,7 @@ pub enum ServiceCommand {
         /// Tags of a new namespace.
         tags: BTreeMap<String, String>,
     },
-    /// Creates, replaces or removes a namespace unless it has changed since it was read. From [`LEVEL_RULER`](super::LEVEL_RULER) on.
+    /// Creates, replaces or removes a namespace unless it has changed since it was read. From feature level 8 on.
     SwapNamespace {
         /// Its name.
         name: String,
@@ -315,24 +313,24 @@ pub enum ServiceCommand {
         /// Its new bytes in base64; none removes it.
         data: Option<String>,
     },
-    /// Makes all of these changes or none. From [`LEVEL_CONDITIONAL`](super::LEVEL_CONDITIONAL) on.
+    /// Makes all of these changes or none. From feature level 9 on.
     Batch {
         /// The changes, in order. None of them sets the alias.
         commands: Vec<ServiceCommand>,
     },
-    /// Stores namespaces together with their authors. From [`LEVEL_GRANTS`](super::LEVEL_GRANTS) on.
+    /// Stores namespaces together with their authors. From feature level 10 on.
     Authored {
         /// The change of the namespaces, which removes their earlier authors.
         command: Box<ServiceCommand>,
         /// Their authors afterwards.
         authors: ChangedAuthors,
     },
-    /// Sets or removes [`ServiceRecord::rule_settings`]. From [`LEVEL_RULER`](super::LEVEL_RULER) on.
+    /// Sets or removes [`ServiceRecord::rule_settings`]. From feature level 8 on.
     PutRuleSettings {
         /// The YAML text.
         text: Option<String>,
     },
-    /// Changes the remote write destinations. From [`LEVEL_FORWARDING`](super::LEVEL_FORWARDING) on.
+    /// Changes the remote write destinations. From feature level 10 on.
     Forward {
         /// The change.
         command: Box<forwarding::Command>,
@@ -353,12 +351,12 @@ pub enum ServiceCommand {
         /// Whether it must not exist yet; otherwise it must.
         is_new: bool,
     },
-    /// Sets what is made of series before they are stored; from the level [`LEVEL_QUOTAS`](super::LEVEL_QUOTAS) on.
+    /// Sets what is made of series before they are stored; from feature level 3 on.
     PutIngestRules {
         /// All of it.
         rules: IngestRecord,
     },
-    /// Replaces the OTLP settings; from the level [`LEVEL_OTLP`](super::LEVEL_OTLP) on.
+    /// Replaces the OTLP settings; from feature level 8 on.
     PutOtlp {
         /// All settings.
         settings: OtlpSettings,

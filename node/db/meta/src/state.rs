@@ -32,7 +32,7 @@ pub const FIRST_ALLOCATED_REPLICA: u64 = 1024;
 pub struct MetaState {
     /// Counts the commands that changed something, except those that `time_reports` counts.
     pub revision: u64,
-    /// Counts the time reports since the cluster's level is [`LEVEL_SMALL_STATE`](super::LEVEL_SMALL_STATE).
+    /// Counts the time reports since the cluster's level is 9.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub time_reports: u64,
     /// Set by the first meta command.
@@ -41,19 +41,16 @@ pub struct MetaState {
     pub level: u32,
     /// Known stores by id.
     pub stores: BTreeMap<u64, StoreRecord>,
-    /// Stores that did not answer the group's leader when it told last. Empty before the cluster's level is
-    /// [`LEVEL_SILENT`](super::LEVEL_SILENT).
+    /// Stores that did not answer the group's leader when it told last. Empty before the cluster's level is 6.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub silent: BTreeSet<u64>,
-    /// The cluster time at which each of these stores was first reported. Empty before the cluster's level is
-    /// [`LEVEL_SILENT_SINCE`](super::LEVEL_SILENT_SINCE).
+    /// The cluster time at which each of these stores was first reported. Empty before the cluster's level is 8.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub silent_since_ms: BTreeMap<u64, i64>,
-    /// The last lease to stop a node, which may have expired. `None` before the cluster's level is
-    /// [`LEVEL_STOP_LEASE`](super::LEVEL_STOP_LEASE).
+    /// The last lease to stop a node, which may have expired. `None` before the cluster's level is 11.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_lease: Option<super::stop_lease::StopLease>,
-    /// The last reading of cluster time. `None` before the cluster's level is [`LEVEL_CLOCK`](super::LEVEL_CLOCK).
+    /// The last reading of cluster time. `None` before the cluster's level is 9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<ClockState>,
     /// The time from which all queries are recorded.
@@ -61,11 +58,11 @@ pub struct MetaState {
     pub observation: Observation,
     /// Workspaces by id.
     pub workspaces: SharedMap<String, WorkspaceRecord>,
-    /// The ceilings of the cluster and of workspaces, by ID. Empty before the cluster's level is [`LEVEL_CEILINGS`](super::LEVEL_CEILINGS).
+    /// The ceilings of the cluster and of workspaces, by ID. Empty before the cluster's level is 9.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ceilings: BTreeMap<String, super::ceilings::Ceilings>,
     /// Deleted workspaces with a chosen ID whose control group still holds their alerts and silences, with that group. Empty before the
-    /// cluster's level is [`LEVEL_CHOSEN_IDS`](super::LEVEL_CHOSEN_IDS).
+    /// cluster's level is 9.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub deleting: BTreeMap<String, u64>,
     /// Shards of all workspaces, and control groups, by id.
@@ -74,8 +71,7 @@ pub struct MetaState {
     pub group: Option<ShardRecord>,
     /// Changes of replicas under way, by shard: at most one each.
     pub changes: BTreeMap<u64, ReplicaChange>,
-    /// Until when shards whose change an operator cancelled are left as they are, by shard, in cluster time. Empty before the cluster's level is
-    /// [`LEVEL_ROOM`](super::LEVEL_ROOM).
+    /// Until when shards whose change an operator cancelled are left as they are, by shard, in cluster time. Empty before level 3.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rests: BTreeMap<u64, i64>,
     /// Disks of stores that were removed, by store id: they cannot come back.
@@ -83,7 +79,7 @@ pub struct MetaState {
     /// How often the loss of a majority was accepted, and what it cost: kept for ever.
     pub recoveries: Vec<Recovery>,
     /// The node names of the stores that a recovery of the running cluster removed. Every node refuses them. Empty before the cluster's level
-    /// is [`LEVEL_RECOVERY`](super::LEVEL_RECOVERY).
+    /// is 9.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lost_stores: BTreeMap<u64, String>,
     /// The replicas that must stand alone after a recovery, by shard. An entry ends with the group's next replica change.
@@ -109,7 +105,7 @@ pub struct MetaState {
     /// Backup and restore jobs.
     #[serde(default, skip_serializing_if = "BackupState::is_empty")]
     pub backup: BackupState,
-    /// The cold store. `None` until the nodes have one and the cluster's level is [`LEVEL_COLD`](super::LEVEL_COLD).
+    /// The cold store. `None` until the nodes have one and the cluster's level is 9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cold: Option<super::cold::ColdRecord>,
 }
@@ -127,10 +123,10 @@ pub struct StoreRecord {
     /// Whether it is to be emptied: replicas and leaders go elsewhere, and none come.
     pub is_draining: bool,
     /// Batches of its log that were synced, as it reported last: an image of its disk with fewer is an old one. Not written before the
-    /// cluster's level is [`LEVEL_SYNCED`](super::LEVEL_SYNCED).
+    /// cluster's level is 2.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub synced: u64,
-    /// The room on its disk, as it reported last. Not written before the cluster's level is [`LEVEL_ROOM`](super::LEVEL_ROOM).
+    /// The room on its disk, as it reported last. Not written before the cluster's level is 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk: Option<DiskRecord>,
 }

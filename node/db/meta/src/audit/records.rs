@@ -1,4 +1,4 @@
-//! The records of the audit log from [`LEVEL_AUDIT`](crate::LEVEL_AUDIT) on, with their retention and bounds.
+//! The records of the audit log from feature level 9 on, with their retention and bounds.
 //!
 //! Each [`Class`] has its own bound. A full class drops a record of the caller that holds the most of it, so a flood displaces only
 //! itself until it is no larger than the other callers. Among that caller's records, the oldest of the largest source goes. A source is

@@ -1,7 +1,7 @@
 //! What the meta group knows of this cluster's backups in the store.
 //!
 //! The catalog names backups that a listing of the store may omit, and holds results that a full store cannot take. It is empty before
-//! the cluster's level is [`LEVEL_BACKUP_CATALOG`](crate::LEVEL_BACKUP_CATALOG).
+//! the cluster's level is 9.
 
 use super::{BackupState, DAMAGED_MAX, Job, JobState, LeftOut, Task};
 use serde::{Deserialize, Serialize};
@@ -48,7 +48,7 @@ pub struct StoredBackup {
     /// Its last verification.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub verification: Option<Verification>,
-    /// The keys of the key file that it needs; from the level [`LEVEL_KEY_FILES`](crate::LEVEL_KEY_FILES) on.
+    /// The keys of the key file that it needs; from feature level 11 on.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub key_ids: BTreeSet<String>,
 }

@@ -4,7 +4,7 @@ use crate::removal::PENDING_SELECTORS_MAX;
 use crate::retention::{DAY_MS, RetentionRule, StoredMatcher};
 use crate::service::ServiceCommand;
 use crate::versions::ConfigDocument;
-use crate::{LEVEL_UNDO, testing};
+use crate::{LEVEL, testing};
 use RemovalState::{Final, Pending, Undoing};
 
 struct Cluster {
@@ -14,7 +14,7 @@ struct Cluster {
 
 impl Cluster {
     fn new() -> Self {
-        let mut state = MetaState { level: LEVEL_UNDO, ..testing::founded(&["", "", ""]) };
+        let mut state = MetaState { level: LEVEL, ..testing::founded(&["", "", ""]) };
         testing::workspace(&mut state, "w", 1);
         state.workspaces.get_mut("w").unwrap().limits.retention_ms = 300 * DAY_MS;
         Self { state, now_ms: 0 }

@@ -2,7 +2,7 @@ use super::*;
 use crate::backup::BackupCommand;
 use crate::command::{decode, encode};
 use crate::testing::founded;
-use crate::{LEVEL_BACKUP, LEVEL_BACKUP_CATALOG, MetaCommand, MetaResponse, MetaState};
+use crate::{LEVEL_BACKUP_CATALOG, MetaCommand, MetaResponse, MetaState};
 
 const SCHEDULED: Task = Task::Create { workspace: None, is_scheduled: true };
 
@@ -82,7 +82,7 @@ fn the_catalog_is_bounded() {
 
 #[test]
 fn level_8_writes_no_new_field() {
-    let mut state = cluster(LEVEL_BACKUP);
+    let mut state = cluster(LEVEL_BACKUP_CATALOG - 1);
     run(&mut state, "a", Task::Verify { backup: "b".into() }, Vec::new(), Some("e"));
     run(&mut state, "b", Task::Forget { backup: None }, Vec::new(), Some("e"));
     let json = serde_json::to_string(&state.backup).unwrap();
