@@ -53,8 +53,6 @@ pub(super) struct Store {
     /// What the cluster calls the store that its disk is, once its node was ready.
     known_as: Arc<Mutex<Option<StoreId>>>,
     config: Config,
-    /// The feature level that it reports from its next start on, if not that of the binary.
-    pub(super) level: Mutex<Option<u32>>,
     bucket: Option<Arc<Bucket>>,
 }
 
@@ -80,7 +78,6 @@ impl Store {
             boots: Mutex::default(),
             known_as: Arc::default(),
             config,
-            level: Mutex::default(),
             bucket,
         })
     }
@@ -116,9 +113,7 @@ impl Store {
             *running.lock() = Some(Running { node, boot, inside, stop: Arc::clone(&stop) });
             stop.notified().await;
         };
-        let mut config = self.config.clone();
-        config.node.reported_level = *self.level.lock();
-        Box::pin(node::app::run_on(config, &host, exposition, serving)).await?;
+        Box::pin(node::app::run_on(self.config.clone(), &host, exposition, serving)).await?;
         self.forget_process();
         // turmoil drops the remaining tasks, which keep the databases open, only if the host still runs when it crashes.
         std::future::pending().await

@@ -49,7 +49,7 @@ pub fn store_report(config: &Config, incarnation: &str) -> StoreReport {
         zone: config.node.zone.clone(),
         rpc_address: config.rpc.advertise_address.to_string(),
         http_address: config.web.listen_address.to_string(),
-        level: config.node.reported_level.unwrap_or(meta::LEVEL),
+        level: meta::LEVEL,
         groups_max: config.cluster.groups_max(),
     }
 }

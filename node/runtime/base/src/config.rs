@@ -133,8 +133,6 @@ pub struct NodeConfig {
     pub zone: String,
     /// Whether SIGHUP reloads files even if there are no scrape files.
     pub reload_on_sighup: bool,
-    /// Not a setting: the simulation reports a lower feature level than the binary has, to stage an upgrade.
-    pub reported_level: Option<u32>,
 }
 
 /// The HTTP side.

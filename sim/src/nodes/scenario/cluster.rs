@@ -41,8 +41,6 @@ pub struct Cluster {
     directory: PathBuf,
     /// The flags of the initial nodes, which later nodes inherit.
     flags: RefCell<Vec<String>>,
-    /// The feature level of new nodes, if not that of the binary.
-    level: Cell<Option<u32>>,
     on_start: Rc<OnceCell<StartHook>>,
     bucket: OnceCell<Arc<Bucket>>,
     clients: Arc<Clients>,
@@ -68,7 +66,6 @@ impl Cluster {
             control,
             directory,
             flags: RefCell::default(),
-            level: Cell::default(),
             on_start: Rc::default(),
             bucket: OnceCell::new(),
             clients,
@@ -156,7 +153,6 @@ impl Cluster {
         let flags = self.flags.borrow().iter().cloned().chain(flags.iter().map(|flag| (*flag).to_owned())).collect();
         let store =
             Arc::new(Store::new(host, &control.stage, &self.directory, flags, self.bucket.get().cloned()).expect("the flags are valid"));
-        *store.level.lock() = self.level.get();
         control.stores.insert(host, Arc::clone(&store));
         let on_start = Rc::clone(&self.on_start);
         control.stage.sim.host(host_of(host), move || {
@@ -164,11 +160,6 @@ impl Cluster {
             async move { store.run(recorders::create(), |node| on_start.get().into_iter().for_each(|hook| hook(node))).await }
         });
         Node { cluster: self, host }
-    }
-
-    /// Makes new nodes report an earlier feature level until [`Node::upgrade`]. They still run the current code.
-    pub fn set_initial_level(&self, level: u32) {
-        self.level.set(Some(level));
     }
 
     /// Calls `hook` at every later start of a node, for example to intercept its notifications.

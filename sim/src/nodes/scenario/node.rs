@@ -141,11 +141,6 @@ impl Node<'_> {
         self.store().replace_log(self.disk().cut_back_to(earlier).expect("the image can be read"));
     }
 
-    /// Makes it report the feature level of the binary from its next start on.
-    pub fn upgrade(self) {
-        *self.store().level.lock() = None;
-    }
-
     /// Starts it unless it runs. Does not wait until it is ready.
     pub fn start(self) {
         self.cluster.control.borrow_mut().start(self.host);

@@ -159,7 +159,6 @@ fn read(reader: &mut Reader<'_>) -> Config {
     let aws = super::aws::read(reader);
     Config {
         node: NodeConfig {
-            reported_level: None,
             data: reader.read(&s::NODE_DATA, value::path),
             name: reader.read(&s::NODE_NAME, value::name),
             zone: reader.read(&s::NODE_ZONE, value::optional_name),

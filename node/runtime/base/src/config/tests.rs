@@ -65,10 +65,7 @@ fn minutes(n: u64) -> Duration {
 #[test]
 fn defaults_are_a_whole_configuration() {
     let config = Given::default().config();
-    assert_eq!(
-        config.node,
-        NodeConfig { data: "data".into(), name: "host".to_owned(), zone: String::new(), reload_on_sighup: false, reported_level: None }
-    );
+    assert_eq!(config.node, NodeConfig { data: "data".into(), name: "host".to_owned(), zone: String::new(), reload_on_sighup: false });
     assert_eq!(config.web.listen_address, Address::new("::", 9480));
     assert!(config.web.cors_origin.is_read_only() && !config.web.cors_origin.allows("https://a.example"));
     assert_eq!(
