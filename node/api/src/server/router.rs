@@ -62,7 +62,7 @@ impl Shared {
     pub fn waiting(&self, reason: &str) {
         let mut waiting = self.waiting.lock();
         if *waiting != reason {
-            tracing::info!(target: "api::http::router", reason, "waiting");
+            tracing::info!(reason, "waiting");
             reason.clone_into(&mut waiting);
         }
     }

@@ -100,7 +100,7 @@ pub async fn serve<L: Listen>(
                 });
             }
             Err(error) => {
-                tracing::warn!(target: "api::http::serve", %error, "accept");
+                tracing::warn!(%error, "accept");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -179,7 +179,7 @@ pub async fn serve_connection<I>(
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(target: "api::http::serve", %error, "connection");
+        tracing::debug!(%error, "connection");
     }
 }
 

@@ -29,7 +29,7 @@ pub enum AuditCommand {
         /// Which.
         batch: Batch,
     },
-    /// Adds or completes records, and removes expired ones. Requires [`LEVEL_AUDIT`](super::LEVEL_AUDIT).
+    /// Adds or completes records, and removes expired ones.
     Put {
         /// The records.
         put: Put,
@@ -73,7 +73,7 @@ pub enum MetaCommand {
     CancelChange {
         /// Of which shard.
         shard: u64,
-        /// Until when no other begins unless it is asked for; from the level [`LEVEL_ROOM`](super::LEVEL_ROOM) on.
+        /// Until when no other begins unless it is asked for; from feature level 3 on.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         rest_until_ms: Option<i64>,
     },
@@ -83,8 +83,7 @@ pub enum MetaCommand {
         shard: u64,
         /// Its voters now.
         voters: BTreeSet<u64>,
-        /// The record's `conf_ver` during the change, so that a delayed command cannot finish a later one. Set from the level
-        /// [`LEVEL_FINISH_VERSION`](super::LEVEL_FINISH_VERSION).
+        /// The record's `conf_ver` during the change, so that a delayed command cannot finish a later one. Set from feature level 9.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         conf_ver: Option<u64>,
     },
@@ -109,7 +108,7 @@ pub enum MetaCommand {
         /// Whether it is to be emptied.
         is_draining: bool,
     },
-    /// Takes or renews the lease to stop a node. Requires [`LEVEL_STOP_LEASE`](super::LEVEL_STOP_LEASE).
+    /// Takes or renews the lease to stop a node.
     TakeStopLease {
         /// The new lease.
         lease: super::stop_lease::StopLease,
@@ -140,21 +139,20 @@ pub enum MetaCommand {
         /// The survivor's time.
         now_ms: i64,
         /// Shards of which the survivor has no log. If present, the command also records the samples that workspaces lose, and raises the
-        /// cluster to [`LEVEL_RECOVERY`](super::LEVEL_RECOVERY).
+        /// cluster to feature level 9.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         without_log: Option<Vec<u64>>,
-        /// Replicas that are marked as lost or are outdated. Any raises the cluster to
-        /// [`LEVEL_OUTDATED_COPIES`](super::LEVEL_OUTDATED_COPIES).
+        /// Replicas that are marked as lost or are outdated. Any raises the cluster to feature level 10.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         kept: Vec<super::recovery::KeptReplica>,
     },
-    /// Gives a clone its own cluster ID, and makes it forget the backups of its original. Requires [`LEVEL_CLONES`](super::LEVEL_CLONES).
+    /// Gives a clone its own cluster ID, and makes it forget the backups of its original.
     SeparateClone {
         /// The new ID.
         cluster_id: String,
     },
-    /// Removes lost stores and continues the groups that have no majority without them. Raises the cluster to
-    /// [`LEVEL_RECOVERY`](super::LEVEL_RECOVERY), which the binaries of all other stores must have.
+    /// Removes lost stores and continues the groups that have no majority without them. Raises the cluster to feature level 9,
+    /// which the binaries of all other stores must have.
     Recover {
         /// The stores and groups.
         decision: Decision,
@@ -176,18 +174,18 @@ pub enum MetaCommand {
         store_id: u64,
         /// Its estimate of cluster time.
         now_ms: i64,
-        /// Batches of its log that were synced, from the level [`LEVEL_SYNCED`](super::LEVEL_SYNCED) on.
+        /// Batches of its log that were synced, from feature level 2 on.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         synced: Option<u64>,
     },
-    /// Records a reading of cluster time or the confirmation of a jump, from the level [`LEVEL_CLOCK`](super::LEVEL_CLOCK) on.
+    /// Records a reading of cluster time or the confirmation of a jump, from feature level 9 on.
     SetClock {
         /// The state that the proposer read. The command is refused if it has changed.
         from: Option<super::clock::ClockState>,
         /// The new state.
         to: super::clock::ClockState,
     },
-    /// One node's reading of its disk; from the level [`LEVEL_ROOM`](super::LEVEL_ROOM) on.
+    /// One node's reading of its disk; from feature level 3 on.
     ReportDisk {
         /// Who reports.
         store_id: u64,
@@ -196,11 +194,11 @@ pub enum MetaCommand {
         /// Its estimate of cluster time.
         now_ms: i64,
     },
-    /// Who does not answer the group's leader; from the level [`LEVEL_SILENT`](super::LEVEL_SILENT) on.
+    /// Who does not answer the group's leader; from feature level 6 on.
     ReportSilent {
         /// All of these stores.
         stores: BTreeSet<u64>,
-        /// Cluster time of the proposer, from the level [`LEVEL_SILENT_SINCE`](super::LEVEL_SILENT_SINCE) on.
+        /// Cluster time of the proposer, from feature level 8 on.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         now_ms: Option<i64>,
     },
@@ -214,7 +212,7 @@ pub enum MetaCommand {
         placement_key: u64,
         /// Data key of the workspace, wrapped by the proposer; none if the cluster does not encrypt.
         wrapped_key: Option<String>,
-        /// By which key it is wrapped, from the level [`LEVEL_KEYS`](super::LEVEL_KEYS) on; none for that of the key file.
+        /// By which key it is wrapped, from feature level 4 on; none for that of the key file.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kms_key_arn: Option<String>,
         /// Shards of the first generation.
@@ -239,19 +237,19 @@ pub enum MetaCommand {
         /// Cluster time of the proposer.
         now_ms: i64,
     },
-    /// Applies a command if its precondition holds. Requires [`LEVEL_CONDITIONAL`](super::LEVEL_CONDITIONAL).
+    /// Applies a command if its precondition holds.
     Conditional {
         /// The command and its precondition.
         change: Box<super::conditional::Conditional>,
     },
-    /// Applies a user's change, and keeps what is needed to undo it. Requires [`LEVEL_UNDO`](super::LEVEL_UNDO).
+    /// Applies a user's change, and keeps what is needed to undo it.
     Tracked {
         /// Who asks.
         origin: ChangeOrigin,
         /// A command that has a [workspace](Self::served_workspace).
         command: Box<MetaCommand>,
     },
-    /// Lists or decides removals. Requires [`LEVEL_UNDO`](super::LEVEL_UNDO).
+    /// Lists or decides removals.
     Removal {
         /// The workspace.
         id: String,
@@ -260,7 +258,7 @@ pub enum MetaCommand {
         /// The change.
         command: RemovalCommand,
     },
-    /// Changes a scraper. Requires [`LEVEL_SCRAPERS`](super::LEVEL_SCRAPERS).
+    /// Changes a scraper.
     Scraper {
         /// Its ID, which the proposer generates for a new one.
         id: String,
@@ -281,7 +279,7 @@ pub enum MetaCommand {
         /// What.
         command: AuditCommand,
     },
-    /// Changes a backup or restore job. Requires [`LEVEL_BACKUP`](super::LEVEL_BACKUP).
+    /// Changes a backup or restore job.
     Backup {
         /// The job's ID.
         job: String,
@@ -290,7 +288,7 @@ pub enum MetaCommand {
         /// Cluster time of the proposer.
         now_ms: i64,
     },
-    /// Changes the record of the cold store. Requires [`LEVEL_COLD`](super::LEVEL_COLD).
+    /// Changes the record of the cold store.
     Cold {
         /// The change.
         command: super::cold::ColdCommand,
@@ -300,7 +298,7 @@ pub enum MetaCommand {
         /// How.
         command: KeyCommand,
     },
-    /// Reports whether a store records queries, from the level [`LEVEL_QUERY_USAGE`](super::LEVEL_QUERY_USAGE) on.
+    /// Reports whether a store records queries, from feature level 9 on.
     ReportTracking {
         /// The store.
         store_id: u64,
@@ -309,27 +307,26 @@ pub enum MetaCommand {
         /// Cluster time.
         now_ms: i64,
     },
-    /// Gives a workspace a control group unless it has one. Requires [`LEVEL_CONTROL_GROUPS`](super::LEVEL_CONTROL_GROUPS).
+    /// Gives a workspace a control group unless it has one.
     AssignControlGroup {
         /// The workspace.
         id: String,
     },
-    /// Lets the rules of a workspace read other workspaces, from the level [`LEVEL_MIMIR_RULES`](super::LEVEL_MIMIR_RULES) on.
+    /// Lets the rules of a workspace read other workspaces, from feature level 9 on.
     AllowRuleSources {
         /// The workspace that has the rules.
         id: String,
         /// The workspaces that they may read, besides those allowed earlier.
         sources: BTreeSet<String>,
     },
-    /// Stops the rules of one workspace from reading another, from the level [`LEVEL_GRANTS`](super::LEVEL_GRANTS) on.
+    /// Stops the rules of one workspace from reading another, from feature level 10 on.
     EndRuleSource {
         /// The workspace that they read.
         source: String,
         /// The workspace that has the rules.
         reader: String,
     },
-    /// Notes that a control group has removed the state of a deleted workspace, so that its ID can be used again. From the level
-    /// [`LEVEL_CHOSEN_IDS`](super::LEVEL_CHOSEN_IDS) on.
+    /// Notes that a control group has removed the state of a deleted workspace, so that its ID can be used again. From feature level 9 on.
     FinishDeletion {
         /// The workspace.
         id: String,
@@ -340,7 +337,7 @@ pub enum MetaCommand {
     DeleteWorkspace {
         /// Which.
         id: String,
-        /// The client's token and cluster time of the proposer, from the level [`LEVEL_KEYS`](super::LEVEL_KEYS) on: a repeated one is answered as
+        /// The client's token and cluster time of the proposer, from feature level 4 on: a repeated one is answered as
         /// the first.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         token: Option<(String, i64)>,
@@ -351,7 +348,7 @@ pub enum MetaCommand {
         id: String,
         /// Shards of the new generation.
         shards: u32,
-        /// Current shards whose place a new shard takes. Needs [`crate::LEVEL_REPLACE_SHARDS`].
+        /// Current shards whose place a new shard takes.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         replace: Vec<u64>,
         /// Its first millisecond.
@@ -387,7 +384,7 @@ pub enum MetaCommand {
         id: String,
         /// The time.
         before_ms: i64,
-        /// What shards that go took in all their life, by shard; from the level [`LEVEL_USAGE`](super::LEVEL_USAGE) on.
+        /// What shards that go took in all their life, by shard; from feature level 4 on.
         /// A list, for a map by number does not read back from a command.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         taken: Vec<(u64, Taken)>,
@@ -406,21 +403,21 @@ pub enum MetaCommand {
         /// All of its limits.
         quotas: Quotas,
     },
-    /// Replaces ceilings, from the level [`LEVEL_CEILINGS`](super::LEVEL_CEILINGS) on.
+    /// Replaces ceilings, from feature level 9 on.
     SetCeilings {
         /// The workspace; none for the ceilings of the cluster.
         id: Option<String>,
         /// All of them.
         ceilings: super::ceilings::Ceilings,
     },
-    /// Replaces the blocked queries of a workspace, from the level [`LEVEL_BLOCKED_QUERIES`](super::LEVEL_BLOCKED_QUERIES) on.
+    /// Replaces the blocked queries of a workspace, from feature level 9 on.
     SetBlockedQueries {
         /// The workspace.
         id: String,
         /// The whole list.
         queries: Vec<super::blocked::BlockedQuery>,
     },
-    /// Asks for what workspaces took, which is no part of the state; from the level [`LEVEL_USAGE`](super::LEVEL_USAGE) on.
+    /// Asks for what workspaces took, which is no part of the state; from feature level 4 on.
     Usage {
         /// What.
         command: UsageCommand,

@@ -12,7 +12,7 @@ pub const LEVEL: u32 = 12;
 pub const FLOOR: u32 = 12;
 
 /// The meta group limits the replica changes in progress, whoever asks for them.
-pub const LEVEL_ROOM: u32 = 3;
+pub(crate) const LEVEL_ROOM: u32 = 3;
 
 /// A workspace has several data keys, wrapped by a provider of its own.
 pub(crate) const LEVEL_KEYS: u32 = 4;
@@ -21,7 +21,7 @@ pub(crate) const LEVEL_KEYS: u32 = 4;
 pub(crate) const LEVEL_VOTERS: u32 = 7;
 
 /// The preferred leader of a new group gets its highest replica ID.
-pub const LEVEL_MANY_GROUPS: u32 = 8;
+pub(crate) const LEVEL_MANY_GROUPS: u32 = 8;
 
 /// Workspaces have control groups.
 pub(crate) const LEVEL_CONTROL_GROUPS: u32 = 8;
@@ -66,10 +66,10 @@ pub(crate) const LEVEL_COLD: u32 = 9;
 pub(crate) const LEVEL_BACKUP_CATALOG: u32 = 9;
 
 /// The level to which a recovery raises the cluster if it records the time at which an outdated copy ends.
-pub const LEVEL_OUTDATED_COPIES: u32 = 10;
+pub(crate) const LEVEL_OUTDATED_COPIES: u32 = 10;
 
 /// A clone can take its own cluster ID, and the meta group records the origins of backups.
-pub const LEVEL_CLONES: u32 = 10;
+pub(crate) const LEVEL_CLONES: u32 = 10;
 
 /// The checkpoint of the meta group is encrypted with the cluster key, in a cluster with encryption at rest.
 pub const LEVEL_ENCRYPTED_STATE: u32 = 10;

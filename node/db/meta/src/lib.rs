@@ -66,29 +66,11 @@ pub mod usage;
 pub mod versions;
 
 pub use command::{MetaCommand, MetaResponse};
-pub use level::{
-    FLOOR, LEVEL, LEVEL_CHANGES_PER_STORE, LEVEL_CLONES, LEVEL_ENCRYPTED_STATE, LEVEL_MANY_GROUPS, LEVEL_OUTDATED_COPIES, LEVEL_ROOM,
-    LEVEL_SMALL_STATE, LEVEL_TWO_VOTERS,
-};
+pub use level::{FLOOR, LEVEL, LEVEL_CHANGES_PER_STORE, LEVEL_ENCRYPTED_STATE, LEVEL_SMALL_STATE, LEVEL_TWO_VOTERS};
 pub use state::MetaState;
 
 use level::{
-    LEVEL_AMP_IDS, LEVEL_BACKUP_CATALOG, LEVEL_CHOSEN_IDS, LEVEL_COLD, LEVEL_CONDITIONAL, LEVEL_CONTROL_GROUPS, LEVEL_GAPS,
-    LEVEL_KEY_REPAIR, LEVEL_KEYS, LEVEL_ON_CALL_POLICY, LEVEL_QUERY_USAGE, LEVEL_RECOVERY, LEVEL_RESTORED_SESSIONS, LEVEL_RETENTION_GRACE,
-    LEVEL_SCRAPERS, LEVEL_SIGN_IN, LEVEL_VOTERS,
+    LEVEL_AMP_IDS, LEVEL_BACKUP_CATALOG, LEVEL_CHOSEN_IDS, LEVEL_CLONES, LEVEL_COLD, LEVEL_CONDITIONAL, LEVEL_CONTROL_GROUPS, LEVEL_GAPS,
+    LEVEL_KEY_REPAIR, LEVEL_KEYS, LEVEL_MANY_GROUPS, LEVEL_ON_CALL_POLICY, LEVEL_OUTDATED_COPIES, LEVEL_QUERY_USAGE, LEVEL_RECOVERY,
+    LEVEL_RESTORED_SESSIONS, LEVEL_RETENTION_GRACE, LEVEL_ROOM, LEVEL_SCRAPERS, LEVEL_SIGN_IN, LEVEL_VOTERS,
 };
-
-/// The level from which on the meta group keeps how far the logs of stores were synced, and a node the addresses of the others.
-pub const LEVEL_SYNCED: u32 = 2;
-
-/// The level from which on workspaces have what [`service`] describes.
-pub const LEVEL_SERVICE: u32 = 2;
-
-/// The level from which nodes ping each other on direct connections, without gRPC.
-pub const LEVEL_DIRECT_PINGS: u32 = 9;
-
-/// The level from which tokens and roles can be disabled, and a restore can disable the credentials that it brings back.
-pub const LEVEL_DISABLED_CREDENTIALS: u32 = 10;
-
-/// The level from which a node takes a [lease](stop_lease) before it stops.
-pub const LEVEL_STOP_LEASE: u32 = 11;

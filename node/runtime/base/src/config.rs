@@ -306,15 +306,14 @@ pub struct ClusterConfig {
 }
 
 impl ClusterConfig {
-    /// Groups that a node takes part in at most, once all binaries of its cluster can hold that many.
+    /// Groups that a node takes part in at most.
     #[must_use]
     pub fn groups_max(&self) -> u32 {
         if self.hibernate_after.is_some() { 1200 } else { self.awake_groups_max() }
     }
 
     /// The limit without hibernation: each group costs its heartbeats, and with too many of them elections never end.
-    #[must_use]
-    pub fn awake_groups_max(&self) -> u32 {
+    fn awake_groups_max(&self) -> u32 {
         match self.heartbeat.as_millis() {
             1000.. => 1000,
             500.. => 256,
