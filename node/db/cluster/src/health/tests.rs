@@ -73,7 +73,7 @@ fn store(node: usize) -> StoreId {
 
 impl ModelCluster {
     fn new(nodes: usize) -> Self {
-        let mut meta = founded(&vec![""; nodes]);
+        let mut meta = MetaState { level: meta::FLOOR, ..founded(&vec![""; nodes]) };
         workspace(&mut meta, WorkspaceId::DEFAULT, 2);
         workspace(&mut meta, WorkspaceId::SYSTEM, 1);
         let models = vec![Arc::default(); nodes];
