@@ -5,7 +5,7 @@
 
 /// The feature level of this binary. It grows with each version that writes what the one before cannot read; such things are
 /// written only once the cluster's own level, that of its oldest binary, has reached it.
-pub const LEVEL: u32 = 12;
+pub const LEVEL: u32 = 13;
 
 /// The lowest feature level at which this binary serves: that of the last release. It writes everything up to this level without asking.
 /// A cluster below it is raised to it first, and has no older binary until then.
@@ -85,3 +85,6 @@ pub(crate) const LEVEL_RETENTION_GRACE: u32 = 10;
 
 /// A workspace without a key can get one.
 pub(crate) const LEVEL_KEY_REPAIR: u32 = 11;
+
+/// Settings that nobody has chosen get the defaults of version 0.6.0.
+pub const LEVEL_SAFE_DEFAULTS: u32 = 13;

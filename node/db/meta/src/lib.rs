@@ -66,7 +66,7 @@ pub mod usage;
 pub mod versions;
 
 pub use command::{MetaCommand, MetaResponse};
-pub use level::{FLOOR, LEVEL, LEVEL_CHANGES_PER_STORE, LEVEL_ENCRYPTED_STATE, LEVEL_SMALL_STATE, LEVEL_TWO_VOTERS};
+pub use level::{FLOOR, LEVEL, LEVEL_CHANGES_PER_STORE, LEVEL_ENCRYPTED_STATE, LEVEL_SAFE_DEFAULTS, LEVEL_SMALL_STATE, LEVEL_TWO_VOTERS};
 pub use state::MetaState;
 
 use level::{
