@@ -6,6 +6,7 @@ pub(crate) mod over_time;
 mod parameters;
 pub(crate) mod rate;
 pub(crate) mod regression;
+mod starts;
 pub(crate) mod window;
 
 use super::block::{Block, Row, RowMut, SeriesMeta};
@@ -236,7 +237,7 @@ fn for_each_series<'p>(
     match argument.input {
         RangeInput::Select(_) => {
             let with_starts = evaluator.plan.params.use_start_timestamps;
-            let mut floats = Floats::default();
+            let (mut floats, mut resolved) = (Floats::default(), Vec::new());
             let (mut longest, mut _room) = (0, None);
             evaluator.visit_for(argument.node, &mut |evaluator, series| {
                 // Whether a query fits does not depend on what had to be decoded for it.
@@ -247,7 +248,7 @@ fn for_each_series<'p>(
                 let meta = SeriesMeta { labels: series.labels.clone(), drop_name: false };
                 let histograms = histograms_without_stale_markers(series, with_starts);
                 let samples = floats.without_stale_markers(series, &histograms);
-                each(evaluator, meta, if with_starts { samples } else { Samples { starts: &[], ..samples } })
+                each(evaluator, meta, Samples { starts: starts::of_floats(samples, with_starts, &mut resolved), ..samples })
             })?;
             Ok(None)
         }
@@ -361,14 +362,19 @@ fn has_stale_marker(values: &[f64]) -> bool {
     suspects.iter().any(|value| is_stale(*value))
 }
 
-/// The histograms of a series that are no stale markers, with their start times or without.
+/// The histograms of a series that are no stale markers, with the [start times](starts) that functions see.
 pub(crate) fn histograms_without_stale_markers(series: SeriesView<'_>, with_starts: bool) -> Cow<'_, [HistogramSample]> {
     let is_kept = |h: &&HistogramSample| !is_stale(h.histogram.sum);
-    if series.histograms.iter().all(|h| is_kept(&h) && (with_starts || h.start_ms == 0)) {
+    if series.histograms.iter().all(|h| is_kept(&h) && (h.start_ms == 0 || (with_starts && h.start_ms > 0))) {
         return Cow::Borrowed(series.histograms);
     }
-    let start_ms = |h: &HistogramSample| if with_starts { h.start_ms } else { 0 };
-    series.histograms.iter().filter(is_kept).map(|h| HistogramSample { start_ms: start_ms(h), ..h.clone() }).collect()
+    let mut starts = starts::Starts::new(with_starts);
+    series
+        .histograms
+        .iter()
+        .filter(is_kept)
+        .map(|h| HistogramSample { start_ms: starts.next(h.start_ms, h.timestamp_ms), ..h.clone() })
+        .collect()
 }
 
 /// The value of a range vector that is the whole of an instant query.

@@ -8,7 +8,7 @@ use crate::ast::Extended;
 use crate::error::EvalError;
 use crate::plan::{Grid, Node, NodeKind, TimeShift};
 use crate::source::SeriesView;
-use model::sample::{STALE_NAN_BITS, is_stale};
+use model::sample::{STALE_NAN_BITS, is_stale, sent_start};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -108,7 +108,7 @@ impl Newest {
             Of::Value => self.fill(series, row, |_, _, value| value),
             Of::Timestamp => self.fill(series, row, |_, time, _| seconds(time)),
             Of::Milliseconds => self.fill(series, row, |_, time, _| time as f64),
-            Of::StartTimestamp => self.fill(series, row, |index, _, _| seconds(series.start_ms(index))),
+            Of::StartTimestamp => self.fill(series, row, |index, time, _| seconds(sent_start(series.start_ms(index), time))),
         }
     }
 
@@ -163,7 +163,7 @@ impl Newest {
                     Of::Value => row.set_histogram(step, Arc::clone(&h.histogram)),
                     Of::Timestamp => row.set(step, seconds(h.timestamp_ms)),
                     Of::Milliseconds => row.set(step, h.timestamp_ms as f64),
-                    Of::StartTimestamp => row.set(step, seconds(h.start_ms)),
+                    Of::StartTimestamp => row.set(step, seconds(sent_start(h.start_ms, h.timestamp_ms))),
                 },
                 _ => {}
             }
@@ -180,7 +180,7 @@ fn set_float(row: &mut RowMut<'_>, step: usize, of: Of, series: SeriesView<'_>, 
                 Of::Value => value,
                 Of::Timestamp => seconds(series.timestamps[index]),
                 Of::Milliseconds => series.timestamps[index] as f64,
-                Of::StartTimestamp => seconds(series.start_ms(index)),
+                Of::StartTimestamp => seconds(sent_start(series.start_ms(index), series.timestamps[index])),
             },
         );
     }

@@ -49,7 +49,7 @@ pub(crate) fn version_2(batch: &Batch, family_of: impl Fn(&str) -> Option<Known>
     for (series, run, is_last) in runs(batch) {
         put_message(&mut out, 5, |out| {
             symbols.put_labels(out, &series.labels);
-            run.iter().for_each(|record| put_sample(out, record, 3, record.start_ms));
+            run.iter().for_each(|record| put_sample(out, record, 3, model::sample::sent_start(record.start_ms, record.timestamp_ms)));
             for (labels, exemplar) in batch.exemplars.get(&series.sid).filter(|_| is_last).into_iter().flatten() {
                 put_message(out, 4, |out| {
                     symbols.put_labels(out, labels);
