@@ -169,6 +169,8 @@ pub(crate) struct EntryPart<'a> {
     pub(crate) origin: Origin<'a>,
     /// What came with the part and is not in it; then its only rows are the unmatched ones of a standby HA replica.
     pub(crate) left_out: Option<LeftOut>,
+    /// Whether its samples may be out of order within the late window.
+    pub(crate) is_backlog: bool,
     /// The rows of new series that the leader removed for lack of memory.
     pub(crate) rejected: Option<RejectedRows>,
     pub(crate) continuing: Continuing,
@@ -258,12 +260,12 @@ impl<'a> Parts<'a> {
         let r = &mut self.reader;
         let key = read_key(r)?;
         let (rejected, continuing) = (RejectedRows::read(r)?, Continuing::read(r)?);
-        let (origin, left_out) = Origin::read(r)?;
+        let (origin, origin::Handling { left_out, is_backlog }) = Origin::read(r)?;
         let created = read_created(r)?;
         let rows = WriteRows::read(r, created.len())?;
         let n = r.count(4)?;
         let metadata = (0..n).map(|_| FamilyMetadata::read(r)).collect::<Result<_, _>>()?;
-        Ok(Some(EntryPart { key, origin, left_out, rejected, continuing, created, rows, metadata }))
+        Ok(Some(EntryPart { key, origin, left_out, is_backlog, rejected, continuing, created, rows, metadata }))
     }
 }
 
@@ -403,6 +405,8 @@ pub(crate) fn begin_write(time_ms: Timestamp, resolver_term: u64) -> Vec<u8> {
 pub(crate) struct PartContent<'a> {
     /// What came with the part besides.
     pub(crate) left_out: Option<LeftOut>,
+    /// See [`EntryPart::is_backlog`].
+    pub(crate) is_backlog: bool,
     pub(crate) created: &'a [Created<'a>],
     pub(crate) columns: &'a ColumnsBuilder,
     pub(crate) metadata: &'a [FamilyMetadata<'a>],
@@ -423,13 +427,13 @@ pub(crate) fn put_part(
         rejected.write(out);
     }
     continuing.write(out);
-    origin.write(content.left_out, out);
+    origin.write(origin::Handling { left_out: content.left_out, is_backlog: content.is_backlog }, out);
     put_content(out, content)
 }
 
 /// Appends a part of which only the metadata is in the entry.
 pub(crate) fn put_left_out(out: &mut Vec<u8>, key: &PartKey, origin: Origin<'_>, left_out: LeftOut, metadata: &[FamilyMetadata<'_>]) {
-    let content = PartContent { left_out: Some(left_out), created: &[], columns: &ColumnsBuilder::default(), metadata };
+    let content = PartContent { left_out: Some(left_out), is_backlog: false, created: &[], columns: &ColumnsBuilder::default(), metadata };
     put_part(out, key, None, &Continuing::default(), origin, content);
 }
 
@@ -439,7 +443,7 @@ fn put_key(out: &mut Vec<u8>, PartKey { batch_id, hash, generation }: &PartKey) 
     out.extend_from_slice(&generation.to_le_bytes());
 }
 
-fn put_content(out: &mut Vec<u8>, PartContent { left_out: _, created, columns, metadata }: PartContent<'_>) -> Range<usize> {
+fn put_content(out: &mut Vec<u8>, PartContent { created, columns, metadata, .. }: PartContent<'_>) -> Range<usize> {
     put_varint(out, created.len() as u64);
     for Created { fp128, placement, labels } in created {
         out.extend_from_slice(&fp128.to_le_bytes());

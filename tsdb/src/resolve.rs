@@ -37,6 +37,17 @@ pub struct PartInput<'a> {
     pub rows: &'a [u8],
 }
 
+/// What the leader decides about a part.
+#[derive(Clone, Debug, Default)]
+pub struct PartOptions {
+    /// The rows that are never rejected.
+    pub continuing: Continuing,
+    /// Whether its samples may be out of order within the late window. Needs feature level 13.
+    pub is_backlog: bool,
+    /// Whether the series of a standby HA replica are dropped if a label repeats its name, although no other replica sends them.
+    pub counts_pairs_once: bool,
+}
+
 /// Why a part was not added.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PartError {
@@ -92,11 +103,10 @@ impl EntryBuilder {
     /// # Errors
     /// See [`PartError`]; the entry is then as before.
     pub fn add_part(&mut self, shard: &Shard, input: PartInput<'_>) -> Result<(), PartError> {
-        self.add_part_with(shard, input, &Continuing::default(), |_, _| Admission::Admit)
+        self.add_part_with(shard, input, &PartOptions::default(), |_, _| Admission::Admit)
     }
 
     /// As [`EntryBuilder::add_part`]. If the part has series that are not in the head, `admit` decides what becomes of them.
-    /// The rows in `continuing` are never rejected.
     ///
     /// # Errors
     /// See [`PartError`]; the entry is then as before.
@@ -104,12 +114,13 @@ impl EntryBuilder {
         &mut self,
         shard: &Shard,
         input: PartInput<'_>,
-        continuing: &Continuing,
+        options: &PartOptions,
         admit: impl FnOnce(NewSeries, &[NewRow<'_>]) -> Admission,
     ) -> Result<(), PartError> {
         let PartInput { batch_id, generation, origin, rows } = input;
+        let PartOptions { ref continuing, is_backlog, counts_pairs_once } = *options;
         self.may_compress = shard.rules_version() >= RulesVersion::V3;
-        let standby = StandbyPart::of(shard, self.time_ms, input)?;
+        let standby = StandbyPart::of(shard, self.time_ms, input, counts_pairs_once)?;
         if let Some(standby) = standby.as_ref().filter(|standby| standby.kept.is_empty()) {
             let key = PartKey { batch_id, hash: standby.hash, generation };
             entry::put_left_out(&mut self.entry, &key, origin, standby.left_out, &standby.metadata);
@@ -140,7 +151,7 @@ impl EntryBuilder {
         shard.retain_new_metadata(&mut metadata);
         let key = PartKey { batch_id, hash: standby.as_ref().map_or(resolver.hash.finish(), |standby| standby.hash), generation };
         let left_out = standby.as_ref().map(|standby| standby.left_out);
-        let content = PartContent { left_out, created: &resolver.created, columns: &self.columns, metadata: &metadata };
+        let content = PartContent { left_out, is_backlog, created: &resolver.created, columns: &self.columns, metadata: &metadata };
         let rejected = resolver.rejector.and_then(|rejector| rejector.finish(shard));
         self.values.push(entry::put_part(&mut self.entry, &key, rejected.as_ref(), continuing, origin, content));
         self.parts += 1;

@@ -1,4 +1,4 @@
-//! What the import tool and the shards agree on when they merge the samples of HA replicas.
+//! What routers, shards and the import tool agree on when they merge the samples of HA replicas.
 
 use crate::Timestamp;
 
@@ -21,9 +21,30 @@ pub fn scrape_interval_ms(times: &[Timestamp]) -> Option<u64> {
     Some(*distances.select_nth_unstable(median).1)
 }
 
+/// Returns the shard of the Prometheus Operator that a replica belongs to, as `2` for `prometheus-k8s-shard-2-0`. The pods of the first
+/// shard name none. Different shards scrape different targets, although they share their external labels.
+#[must_use]
+pub fn operator_shard(replica: &str) -> Option<&str> {
+    let (shard, ordinal) = replica.rsplit_once("-shard-")?.1.split_once('-')?;
+    [shard, ordinal].iter().all(|number| number.parse::<u32>().is_ok()).then_some(shard)
+}
+
+/// Whether a series has a second label that is meant to name its replica, such as `prometheus_replica`. Each replica then sends other
+/// series for the same targets. A label such as `pod` can have the name by chance, because the replicas scrape each other.
+#[must_use]
+pub fn has_replica_label<'a>(mut labels: impl Iterator<Item = (&'a str, &'a str)>, replica: &str) -> bool {
+    labels.any(|(name, value)| value == replica && name.contains("replica"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_pods_of_further_shards_name_an_operator_shard() {
+        let names = ["prometheus-k8s-shard-12-0", "prom-agent-a-shard-1-shard-2-1", "prometheus-k8s-0", "eu-shard-a-0", "x-shard-1"];
+        assert_eq!(names.map(operator_shard), [Some("12"), Some("2"), None, None, None]);
+    }
 
     #[test]
     fn the_scrape_interval_ignores_an_outage() {

@@ -15,7 +15,14 @@ fn check(input: &[u8]) -> Option<()> {
     let is_json = options & JSON != 0;
     let message = if is_json { accepted(json::to_protobuf(body, BUDGET_BYTES))? } else { body.to_vec() };
     let settings = settings(options);
-    let how = Translation { settings: &settings, accepted_ms: 1..=3_600_000, target_info_step_ms: 150_000, budget: BUDGET_BYTES };
+    let how = Translation {
+        settings: &settings,
+        marks_deltas: true,
+        accepted_ms: 600_000..=3_600_000,
+        backlog_from_ms: 1,
+        target_info_step_ms: 150_000,
+        budget: BUDGET_BYTES,
+    };
     let request = split::check(options, |splitter, rules| {
         let result = translate(splitter, &message, &how, rules);
         assert!(!(is_json && matches!(result, Err(OtlpError::Protobuf { .. }))), "JSON became malformed protobuf: {result:?}");
@@ -39,7 +46,7 @@ fn settings(options: u8) -> OtlpSettings {
         label_name_underscore_sanitization: has(6),
         label_name_preserve_multiple_underscores: has(6),
         delta: match (has(7), has(6)) {
-            (false, _) => Delta::Reject,
+            (false, _) => Delta::Auto,
             (true, false) => Delta::Store,
             (true, true) => Delta::Counter,
         },

@@ -39,6 +39,7 @@ mod namesakes;
 pub mod recorder;
 pub mod refusal;
 pub(crate) mod retry;
+mod sender;
 pub(crate) mod sign_in;
 pub mod sts;
 pub mod subject;

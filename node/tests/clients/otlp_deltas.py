@@ -92,7 +92,6 @@ def is_resharded():
     return default and default["pending"] is None and default["generations"][-1]["from_ms"] < time.time() * 1000
 
 
-call("/workspaces/default/otlp", b"delta: counter", "PUT")
 send(3)
 os.kill(int(os.environ["FIRST_NODE_PID"]), signal.SIGKILL)
 send(3)

@@ -120,15 +120,15 @@ metadata = get(NODES[2], other, "metadata")
 assert metadata["orders_placed_total"] == [{"type": "counter", "help": "Orders placed", "unit": ""}], metadata
 assert metadata["rpc_duration_seconds"] == [{"type": "histogram", "help": "", "unit": "seconds"}], metadata
 
-# Delta points are rejected, and the others of the request are stored, until the workspace stores delta points.
+# Delta points are counters by default, and plain samples with `delta: store`.
 os.environ["OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE"] = "delta"
-export(GrpcExporter(NODES[1], timeout=60), "rejected")
-assert values(NODES[2], "default", '{instance="rejected"}').keys() == {"queue_size_bytes", "cpu_utilization_ratio", "target_info"}
+export(GrpcExporter(NODES[1], timeout=60), "delta")
+assert values(NODES[2], "default", 'sum_over_time(orders_placed_total{instance="delta"}[5m])', "instance") == {"delta": 3}
 assert "unknown variant `convert`" in set_settings("default", "delta: convert").stderr
 shown = set_settings("default", "otlp:\n  delta: store\n  translation_strategy: NoTranslation\n  promote_resource_attributes: [k8s.pod]\n")
 assert "delta: store" in shown.stdout and ctl("default").stdout == shown.stdout, shown
 assert set_settings("default", shown.stdout).stdout == shown.stdout
-assert "delta: reject" in ctl(other).stdout
+assert "delta: auto" in ctl(other).stdout
 export(HttpExporter(f"{NODES[2]}/otlp/v1/metrics", timeout=60), "stored")
 assert values(NODES[1], "default", 'sum_over_time({"orders.placed"}[5m])', "k8s.pod") == {"p": 3}
 assert get(NODES[0], "default", "metadata")["orders.placed"][0]["type"] == "unknown"

@@ -57,7 +57,6 @@ async fn verdicts_reach_the_sender_as_prometheus_words_them() {
     let refused = [
         (up_series(&[(t, 2.0)]), "duplicate sample for timestamp"),
         (up_series(&[(t + 11 * 60_000, 1.0)]), "too far in the future"),
-        (up_series(&[(t - 2 * hour, 1.0)]), "too old sample"),
         (vec![series(&[("job", "a")], &[(t, 1.0)])], "invalid metric name or labels"),
         (vec![series(&[("__name__", "x"), ("a", "1"), ("a", "2")], &[(t, 1.0)])], "duplicated label a"),
         (up_series(&[(t - 200 * 24 * hour, 1.0)]), "is older than the retention"),

@@ -168,7 +168,7 @@ async fn a_backlog_is_stored_like_a_live_write_in_both_protocols() {
     (two.timeseries[0].samples[0].value, two.timeseries[1].labels_refs[1]) = (0.5, 99);
     let refused = backlog(&caller, V2, &two).await.expect(400);
     assert_eq!(written(&refused.headers), Some([2, 0, 0]));
-    assert!(refused.text().contains("another value") && refused.text().contains("invalid labels"), "{}", refused.text());
+    assert!(refused.text().contains("another value") && refused.text().contains("outside of symbols table"), "{}", refused.text());
     backlog(&caller, V1, &two).await.expect(400);
 
     // More than one step of the encoder.
@@ -184,12 +184,14 @@ async fn a_backlog_waits_for_the_permission_to_import_and_for_the_quota() {
         |team: &str, hours: i64| write_request(vec![series(&[("__name__", "m"), ("team", team)], &[(now_ms() - hours * HOUR_MS, 1.0)])]);
     let writer = node.user("writer", allow(&["aps:RemoteWrite"])).await;
     backlog(&writer, V1, &aged("a", 1)).await.expect(204);
+    backlog(&writer, V1, &aged("a", 25)).await.expect(204);
+    node.owner.succeed(Method::PATCH, "/workspaces/default/configuration", r#"{"lateWindowInSeconds":7200}"#).await;
     assert!(backlog(&writer, V1, &aged("a", 24)).await.expect(403).text().contains("aps:ImportSamples"));
     let importer =
         node.user("importer", json!([allow(&["aps:ImportSamples"]), only_team_a("aps:RemoteWrite", "aps:RequiredLabels")])).await;
     backlog(&importer, V1, &aged("b", 24)).await.expect(403);
     backlog(&importer, V1, &aged("a", 24)).await.expect(204);
-    assert_eq!(node.owner.result(0, "sum(count_over_time(m[2d]))", now_ms()).await[0]["value"][1], "2");
+    assert_eq!(node.owner.result(0, "sum(count_over_time(m[2d]))", now_ms()).await[0]["value"][1], "3");
     let imports = async || audit(&node.world, "action=aps:ImportSamples").await.into_iter().find(|record| record["status"] == 204);
     assert!(eventually_async("the import is audited", imports).await.to_string().contains("user/importer"));
 

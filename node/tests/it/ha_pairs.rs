@@ -61,3 +61,47 @@ async fn c10_unmatched_series_are_reported_and_can_be_kept() {
     let counts = caller.result(0, "count_over_time(up[2h])", now_ms()).await;
     assert_eq!([0, 1, 2].map(|at| counts[at]["value"][1].clone()), ["4", "4", "2"]);
 }
+
+/// The Prometheus Operator runs `shards` pairs with the same `cluster`. Each scrapes its own targets, and evaluates the same rule.
+#[tokio::test]
+async fn c10_by_default_every_target_of_sharded_pairs_counts_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let up = Up::ready(1, &dir, &["--cluster.initial-shards=3", "--self-metrics.interval=0"]);
+    let caller = Caller::new(&up);
+    wait_level(&caller);
+    caller.succeed(Method::PUT, "/workspaces/default/ingest-rules", format!("ha_failover_timeout: {TIMEOUT_MS}ms")).await;
+    let (start_ms, rounds) = (now_ms() - 5 * TIMEOUT_MS, 6);
+    let operator = ["prometheus-k8s", "prometheus-k8s-shard-1", "prometheus-k8s-shard-2"];
+    let setups: [(&[&str], Option<&str>, bool); 6] = [
+        (&operator[..2], None, true),
+        (&operator, Some("prometheus_replica"), true),
+        (&[operator[1], operator[0]], Some("prometheus_replica"), true),
+        (&operator[..1], Some("prometheus_replica"), true),
+        (&["host"], Some("source"), true),
+        // These names do not tell the pairs apart, so the series of the second are stored once they are found unmatched.
+        (&["first", "second"], None, false),
+    ];
+    for (case, (pairs, repeating, keeps_first_scrape)) in setups.into_iter().enumerate() {
+        let cluster = format!("c{case}");
+        for round in 0..rounds {
+            for (pair, ordinal) in pairs.iter().flat_map(|pair| [(pair, 0), (pair, 1)]) {
+                let replica = format!("{pair}-{ordinal}");
+                let one = |name: &str, target: &str| {
+                    let mut labels = vec![("__name__", name), ("__replica__", &replica), ("cluster", &cluster), ("instance", target)];
+                    labels.extend(repeating.map(|label| (label, replica.as_str())));
+                    series(&labels, &[(start_ms + round * TIMEOUT_MS + ordinal, 1.0)])
+                };
+                let scraped = (0..20).map(|i| one("up", &format!("{pair}:{i}"))).chain([one("recorded", "all")]).collect();
+                assert!(caller.write(0, "/api/v1/write", scraped).await.0.is_success());
+            }
+        }
+        let counts = caller.result(0, &format!("sum by (instance) (count_over_time(up{{cluster='{cluster}'}}[3h]))"), now_ms() + 1).await;
+        let counts: Vec<i64> = counts.as_array().unwrap().iter().map(|one| one["value"][1].as_str().unwrap().parse().unwrap()).collect();
+        let expected = if keeps_first_scrape { rounds..=rounds } else { rounds - 2..=rounds };
+        assert!(counts.len() == 20 * pairs.len() && counts.iter().all(|count| expected.contains(count)), "{cluster}: {counts:?}");
+        if repeating.is_none() {
+            let recorded = caller.result(0, &format!("count_over_time(recorded{{cluster='{cluster}'}}[3h])"), now_ms() + 1).await;
+            assert_eq!(recorded[0]["value"][1], rounds.to_string(), "{cluster}");
+        }
+    }
+}

@@ -51,6 +51,7 @@ mod join;
 mod key_providers;
 mod keys;
 mod large;
+mod late_samples;
 mod limit_health;
 mod limits;
 mod long_queries;

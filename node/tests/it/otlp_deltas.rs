@@ -1,4 +1,4 @@
-//! Rates of OTLP deltas in a workspace with `delta: counter`.
+//! Rates of OTLP deltas, by default and in a workspace with `delta: counter`.
 
 use crate::support::{Caller, Shared, Up, eventually_async, flotilla, now_ms, seconds, send, sum_of, wait_level};
 use reqwest::Method;
@@ -64,10 +64,51 @@ pub(crate) async fn assert_steady(caller: &Caller, workspace: &str, end_ms: i64)
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn by_default_deltas_have_rates_whatever_their_starts_and_cumulative_series_are_unchanged() {
+    let shared = Shared::cluster().await;
+    let (caller, id, t) = (&Caller::new(&shared), shared.id.as_str(), now_ms());
+    assert_eq!(caller.data(&shared.path("otlp")).await["delta"], "auto");
+    let thirty = json!({"asInt": 30});
+    let starts: [(&str, &dyn Fn(i64) -> i64); 4] = [
+        ("overlapping", &|time_ms| time_ms - INTERVAL_MS - 2),
+        ("unmoved", &|_| t - 3_600_000),
+        ("absent", &|_| 0),
+        ("equal", &|time_ms| time_ms),
+    ];
+    let mut metrics = steady(t);
+    metrics.extend(starts.map(|(name, start_of)| metric(name, "sum", &points(t, start_of, &thirty))));
+    metrics.push(metric("single", "sum", &[point(t - INTERVAL_MS, t, json!({"asInt": 5}))]));
+    // With its start timestamp, the first value of this new counter would count as an increase.
+    let mut cumulative = metric("cumulative", "sum", &[t - 30_000, t].map(|time_ms| point(t - 60_000, time_ms, thirty.clone())));
+    cumulative["sum"]["aggregationTemporality"] = json!(2);
+    metrics.push(cumulative);
+    for _ in 0..2 {
+        assert_eq!(export(caller, id, &metrics).await, json!({}));
+    }
+    assert_steady(caller, id, t).await;
+    for (name, _) in starts {
+        assert_eq!(value(caller, id, &format!("rate({name}_total[5m])"), t).await, (2.0, false), "{name}");
+    }
+    assert_eq!(value(caller, id, "increase(single_total[5m])", t).await, (5.0, false));
+    assert_eq!(value(caller, id, "increase(cumulative_total[5m])", t).await, (0.0, false));
+    assert_eq!(caller.data(&shared.path("api/v1/features")).await["promql"]["use_start_timestamps"], false);
+
+    // A step of a range query sees samples before its window, which an instant query does not read.
+    for name in ["steady", "absent", "unmoved"] {
+        let (query, start_ms) = (format!("increase({name}_total[100s])"), t - 700_000);
+        let path = format!("api/v1/query_range?query={query}&start={}&end={}&step=37", seconds(start_ms), seconds(t));
+        let steps = caller.data(&shared.path(&path)).await["result"][0]["values"].take();
+        for step in steps.as_array().unwrap() {
+            let instant = caller.data(&shared.path(&format!("api/v1/query?query={query}&time={}", step[0]))).await;
+            assert_eq!(instant["result"][0]["value"], *step, "{name}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn deltas_have_rates_or_are_rejected_or_warned_of() {
     let shared = Shared::cluster().await;
     let (caller, id, t) = (&Caller::new(&shared), shared.id.as_str(), now_ms());
-    assert!(export(caller, id, &steady(t)).await["partialSuccess"]["errorMessage"].as_str().unwrap().contains("`delta: counter`"));
     assert_eq!(set_delta(caller, id, "counter").await["warnings"], Value::Null);
 
     let (five, thirty) = (json!({"asInt": 5}), json!({"asInt": 30}));
@@ -104,7 +145,7 @@ async fn deltas_have_rates_or_are_rejected_or_warned_of() {
     for (shape, fields) in [("sum", thirty), ("histogram", json!({"count": 0})), ("exponentialHistogram", json!({"count": 0}))] {
         let unusable = [0, t, t + 1].map(|start_ms| point(start_ms, t, fields.clone()));
         let rejection = export(caller, id, &[metric("unusable", shape, &unusable)]).await["partialSuccess"].take();
-        assert!(rejection["errorMessage"].as_str().unwrap().contains("`delta: store`"), "{rejection}");
+        assert!(rejection["errorMessage"].as_str().unwrap().contains("`delta: counter`"), "{rejection}");
         assert_eq!(rejection["rejectedDataPoints"].to_string().trim_matches('"'), "3");
     }
     assert_eq!(caller.data(&shared.path("api/v1/series?match[]={__name__=~'unusable.*'}")).await, json!([]));

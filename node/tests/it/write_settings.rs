@@ -37,6 +37,7 @@ async fn c6_a_changed_window_holds_on_every_node_once_the_change_is_acknowledged
         let other = (node + 1) % 3;
         assert_eq!(write_aged(caller, other, &workspace, (hours - 1) * HOUR_MS).await, (StatusCode::NO_CONTENT, String::new()));
         assert_eq!(write_aged(caller, other, &workspace, (hours + 1) * HOUR_MS).await.0, StatusCode::BAD_REQUEST);
+        assert!(write_aged(caller, other, &workspace, (hours + 1) * HOUR_MS).await.1.contains("too old sample"));
     }
     let windows = |flags: &[&str]| ctl(&caller.urls[1], &[&["windows", workspace.as_str()], flags].concat());
     assert_eq!(windows(&[]), Ok(json!({"late_window": "2d", "out_of_order_window": "12h"})));

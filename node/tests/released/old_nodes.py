@@ -63,13 +63,12 @@ def removing_the_dead_node_allows_a_rolling_upgrade(binaries: Binaries, cluster:
     cluster.until_ready(1, 2, 4)
     cluster.until("node 3 is removed", lambda: cluster.ctl(binaries.last, 1, "recover", "--lost=node-3", "--accept-loss").returncode == 0)
     cluster.until("the level rises", lambda: all(level(cluster, number) == FLOOR for number in [1, 2, 4]))
-    for value, number in enumerate([1, 2, 4], 1):
+    # A node can return to the last release until all are upgraded.
+    steps = [(1, binaries.new), (2, binaries.new), (1, binaries.last), (4, binaries.new), (1, binaries.new)]
+    for value, (number, binary) in enumerate(steps, 1):
         cluster.kill(number)
-        cluster.start(binaries.new, number)
+        cluster.start(binary, number)
         assert_serves(cluster, [1, 2, 4], value)
-    cluster.kill(1)
-    cluster.start(binaries.last, 1)
-    assert_serves(cluster, [2, 4, 1], 4)
 
 
 def a_stray_node_blocks_nothing_and_counts_as_unreachable(binaries: Binaries, cluster: Cluster) -> None:

@@ -12,6 +12,9 @@ use crate::wire::{Reader, put_bytes, put_varint};
 /// The bits of `who`. Written from feature level 3 on.
 const TWIN: u8 = 0x80;
 const LEFT_OUT: u8 = 0x40;
+/// Written from feature level 13 on. See [`EntryPart::is_backlog`](super::EntryPart::is_backlog). The bit 0x20 is not free: it
+/// begins the optional records before the origin.
+const BACKLOG: u8 = 0x10;
 
 /// Who wrote the samples of a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,8 +52,15 @@ pub(crate) struct LeftOut {
     pub(crate) seen_rev: u64,
 }
 
+/// What is stored with the origin of a part.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Handling {
+    pub(super) left_out: Option<LeftOut>,
+    pub(super) is_backlog: bool,
+}
+
 impl<'a> Origin<'a> {
-    pub(super) fn write(self, left_out: Option<LeftOut>, out: &mut Vec<u8>) {
+    pub(super) fn write(self, Handling { left_out, is_backlog }: Handling, out: &mut Vec<u8>) {
         let who = match self {
             Self::RemoteWrite => 0,
             Self::SelfMetrics => 1,
@@ -58,7 +68,7 @@ impl<'a> Origin<'a> {
             Self::Scrape => 3,
             Self::Twin(_) => TWIN,
         };
-        out.push(who | if left_out.is_some() { LEFT_OUT } else { 0 });
+        out.push(who | if left_out.is_some() { LEFT_OUT } else { 0 } | if is_backlog { BACKLOG } else { 0 });
         if let Self::Twin(Twin { cluster, replica }) = self {
             put_bytes(out, cluster.as_bytes());
             put_bytes(out, replica.as_bytes());
@@ -70,9 +80,9 @@ impl<'a> Origin<'a> {
         }
     }
 
-    pub(super) fn read(r: &mut Reader<'a>) -> Result<(Self, Option<LeftOut>), Corruption> {
+    pub(super) fn read(r: &mut Reader<'a>) -> Result<(Self, Handling), Corruption> {
         let who = r.u8()?;
-        let origin = match who & !LEFT_OUT {
+        let origin = match who & !(LEFT_OUT | BACKLOG) {
             0 => Self::RemoteWrite,
             1 => Self::SelfMetrics,
             2 => Self::Rule,
@@ -80,10 +90,11 @@ impl<'a> Origin<'a> {
             TWIN => Self::Twin(Twin { cluster: r.text()?, replica: r.text()? }),
             _ => return Err(Corruption::new("origin")),
         };
+        let is_backlog = who & BACKLOG != 0;
         if who & LEFT_OUT == 0 {
-            return Ok((origin, None));
+            return Ok((origin, Handling { left_out: None, is_backlog }));
         }
         let (samples, histograms, exemplars) = (r.varint_u32()?, r.varint_u32()?, r.varint_u32()?);
-        Ok((origin, Some(LeftOut { samples, histograms, exemplars, seen_rev: r.varint()? })))
+        Ok((origin, Handling { left_out: Some(LeftOut { samples, histograms, exemplars, seen_rev: r.varint()? }), is_backlog }))
     }
 }

@@ -28,7 +28,7 @@ fn write_entry() -> Vec<u8> {
         None,
         &Continuing::default(),
         Origin::RemoteWrite,
-        PartContent { left_out: None, created: &created, columns: &columns, metadata: &[] },
+        PartContent { left_out: None, is_backlog: false, created: &created, columns: &columns, metadata: &[] },
     );
     out
 }
@@ -104,7 +104,7 @@ fn encoding_of_parts_of_one_of_several_senders_is_frozen() {
         None,
         &Continuing::default(),
         origin,
-        PartContent { left_out: None, created: &[], columns: &ColumnsBuilder::default(), metadata: &[] },
+        PartContent { left_out: None, is_backlog: false, created: &[], columns: &ColumnsBuilder::default(), metadata: &[] },
     );
     let left_out = LeftOut { samples: 300, histograms: 2, exemplars: 1, seen_rev: 9 };
     put_left_out(&mut out, &key, origin, left_out, &[]);
@@ -126,6 +126,18 @@ fn encoding_of_parts_of_one_of_several_senders_is_frozen() {
         assert_eq!((part.origin, part.left_out, part.key), (origin, expected, key));
     }
     assert!(parts.next_part().unwrap().is_none());
+}
+
+#[test]
+fn encoding_of_the_parts_of_a_backlog_is_frozen() {
+    let mut out = begin_write(1, 2);
+    let key = PartKey { batch_id: 3, hash: 4, generation: 5 };
+    let content = PartContent { left_out: None, is_backlog: true, created: &[], columns: &ColumnsBuilder::default(), metadata: &[] };
+    put_part(&mut out, &key, None, &Continuing::default(), Origin::RemoteWrite, content);
+    assert!(hex(&out).ends_with(concat!("0500000000000000", "1000010000", "00")), "{}", hex(&out));
+    let Entry::Write { mut parts, .. } = Entry::decode(&out).unwrap() else { panic!("kind") };
+    let part = parts.next_part().unwrap().unwrap();
+    assert_eq!((part.origin, part.is_backlog), (Origin::RemoteWrite, true));
 }
 
 #[test]
@@ -195,7 +207,7 @@ proptest! {
                     columns.records(records.len() as u32, &encoded(records));
                 }
             }
-            let content = PartContent { left_out: None, created: &created, columns: &columns, metadata: &metadata };
+            let content = PartContent { left_out: None, is_backlog: false, created: &created, columns: &columns, metadata: &metadata };
             put_part(&mut out, &PartKey { batch_id: n as u128, hash: 1, generation: 2 }, None, &Continuing::default(), Origin::Rule, content);
         }
         let Entry::Write { time_ms: -5, resolver_term: 9, parts: mut decoded } = Entry::decode(&out).unwrap() else { panic!("kind") };

@@ -50,7 +50,7 @@ impl Shard {
 
 impl<'a> StandbyPart<'a> {
     /// Returns `None` if apply needs all rows of the part.
-    pub(super) fn of(shard: &Shard, now_ms: Timestamp, input: PartInput<'a>) -> Result<Option<Self>, PartError> {
+    pub(super) fn of(shard: &Shard, now_ms: Timestamp, input: PartInput<'a>, counts_pairs_once: bool) -> Result<Option<Self>, PartError> {
         let Origin::Twin(twin) = input.origin else { return Ok(None) };
         if !shard.would_pass_over(now_ms, twin) {
             return Ok(None);
@@ -59,7 +59,7 @@ impl<'a> StandbyPart<'a> {
         if whole.range.is_some_and(|(oldest_ms, newest_ms)| shard.needs_standby_rows(now_ms, twin.cluster, oldest_ms, newest_ms)) {
             return Ok(None);
         }
-        let kept = shard.unmatched_rows(now_ms, twin, input.rows)?;
+        let kept = shard.unmatched_rows(now_ms, twin, input.rows, counts_pairs_once)?;
         Ok(if kept.is_empty() { Some(whole) } else { Self::leave_out(shard, input.rows, kept)? })
     }
 

@@ -317,7 +317,7 @@ impl Shard {
             }
             Origin::RemoteWrite | Origin::SelfMetrics | Origin::Rule | Origin::Scrape => true,
         };
-        let EntryPart { key, origin, left_out, rejected, continuing, created, rows, metadata } = part;
+        let EntryPart { key, origin, left_out, is_backlog, rejected, continuing, created, rows, metadata } = part;
         // The leader believed otherwise when it left the rows out: they have to come.
         if left_out.is_some_and(|left_out| is_taken || left_out.seen_rev != replicated.map.seen_rev) {
             return Ok(PartVerdict { unresolved: true, ..PartVerdict::default() });
@@ -328,7 +328,7 @@ impl Shard {
             Some(_) if rows.len() > 0 => HaRole::Claiming,
             _ => HaRole::Standby,
         };
-        let writer = writer.with_origin(replicated, origin, role);
+        let writer = writer.with_origin(replicated, origin, role).with_backlog(is_backlog);
         let Written { mut verdict, shortest_distance_ms, newest_ms } =
             writer.with_admission(rejected, continuing).write(replicated, rows, &metadata)?;
         if let Origin::Twin(Twin { cluster, .. }) = origin {

@@ -1,7 +1,7 @@
 //! Finds the unmatched series: those that an HA replica sends, but the elected one does not (`invariants.md` C10).
 //!
-//! Only the leader sees the rows of a standby replica, so this is not replicated state. The leader reports the series, and under
-//! `ha_keep_unmatched` puts their rows into the log.
+//! Only the leader sees the rows of a standby replica, so this is not replicated state. The leader puts the rows of these series into the
+//! log, and reports those that it drops.
 
 mod suspects;
 
@@ -15,7 +15,8 @@ use crate::record::Item;
 use crate::resolve::PartError;
 use crate::rows::{Row, RowError, Rows, labels_of};
 use crate::state::SeriesOwner;
-use model::Timestamp;
+use model::replicas::{has_replica_label, operator_shard};
+use model::{Labels, Timestamp};
 use std::collections::BTreeSet;
 use suspects::{Sighting, SuspectKey};
 
@@ -45,13 +46,21 @@ impl Shard {
     /// Examines the rows of a standby replica, and returns the ordinals of those that the shard should store.
     ///
     /// # Errors
-    /// [`PartError::NeedsLabels`] if an example lacks its labels.
-    pub(crate) fn unmatched_rows(&self, now_ms: Timestamp, twin: Twin<'_>, rows: &[u8]) -> Result<BTreeSet<u32>, PartError> {
+    /// [`PartError::NeedsLabels`] if the labels of an unmatched series are needed.
+    pub(crate) fn unmatched_rows(
+        &self,
+        now_ms: Timestamp,
+        twin: Twin<'_>,
+        rows: &[u8],
+        counts_pairs_once: bool,
+    ) -> Result<BTreeSet<u32>, PartError> {
         let mut ordinals = BTreeSet::new();
         let Some(times) = self.told.election_times(twin.cluster) else { return Ok(ordinals) };
         let Some(progress_ms) = times.progress_ms else { return Ok(ordinals) };
         let kept = self.told.kept();
         let replica = HaReplica::id(twin.replica, self.told.placement_key());
+        let elected = self.told.elected_replica(twin.cluster).unwrap_or_default();
+        let has_other_targets = kept.is_enabled() && operator_shard(twin.replica) != operator_shard(&elected);
         let mut suspects = self.leader.suspects.lock();
         let head = self.head.read();
         let mut predicted = 0;
@@ -66,27 +75,36 @@ impl Shard {
                 continue;
             }
             let Some(sent_ms) = newest_in(&row)? else { continue };
+            let labels = || self.labels_of_row(&head, slot, &row);
+            // The elected replica is not going to send this series, so its first scrapes need not be lost.
+            if has_other_targets && slot.is_none() && !has_replica_label(labels()?.iter(), twin.replica) {
+                ordinals.insert(row.ordinal);
+                continue;
+            }
             let key = SuspectKey { fp128: row.fp128, replica };
             let sighting = Sighting { now_ms, sent_ms, stored_ms: stored_ms(&head, slot), progress_ms, timeout_ms: times.timeout_ms };
             if !suspects.observe(key, sighting) {
                 continue;
             }
             if suspects.needs_example(key, twin) {
-                let labels = match slot {
-                    Some(slot) => self.labels_in_head(&head, slot),
-                    None if row.labels.is_empty() => return Err(PartError::NeedsLabels),
-                    None => labels_of(row.labels)?,
-                };
-                let elected = self.told.elected_replica(twin.cluster).unwrap_or_default();
-                let example =
-                    UnmatchedExample { series: labels.to_string(), cluster: twin.cluster.into(), replica: twin.replica.into(), elected };
-                suspects.add_example(key, example);
+                let (series, elected) = (labels()?.to_string(), elected.clone());
+                suspects.add_example(key, UnmatchedExample { series, cluster: twin.cluster.into(), replica: twin.replica.into(), elected });
             }
-            if kept.is_enabled() {
+            // The elected replica probably sends such a series too, with its own name.
+            let repeats_name = || Ok::<_, PartError>(labels()?.iter().any(|(_, value)| value == twin.replica));
+            if kept.is_enabled() && !(counts_pairs_once && suspects.repeats_name(key, repeats_name)?) {
                 ordinals.insert(row.ordinal);
             }
         }
         Ok(ordinals)
+    }
+
+    fn labels_of_row(&self, head: &Head, slot: Option<u32>, row: &Row<'_>) -> Result<Labels, PartError> {
+        match slot {
+            Some(slot) => Ok(self.labels_in_head(head, slot)),
+            None if row.labels.is_empty() => Err(PartError::NeedsLabels),
+            None => Ok(labels_of(row.labels)?),
+        }
     }
 
     /// Returns what this replica has found as the leader. O(tracked series).

@@ -75,6 +75,8 @@ pub(super) struct Writer<'a> {
     ha: Option<HaSender>,
     gap_change: Option<GapChange>,
     is_scrape: bool,
+    /// Whether samples may be out of order within the late window.
+    is_backlog: bool,
     /// Whether a sample has changed [`Replicated::import_sources`].
     has_changed_sources: bool,
     verdict: PartVerdict,
@@ -104,6 +106,7 @@ impl<'a> Writer<'a> {
             ha: None,
             gap_change: None,
             is_scrape: false,
+            is_backlog: false,
             has_changed_sources: false,
             verdict: PartVerdict::default(),
             written: None,
@@ -124,6 +127,11 @@ impl<'a> Writer<'a> {
         let Origin::Twin(twin) = origin else { return Self { is_scrape: origin == Origin::Scrape, ..self } };
         let replica = HaReplica::id(twin.replica, state.map.placement_key);
         Self { replica: Some(replica), ha: HaSender::of(state, twin, replica, role), ..self }
+    }
+
+    /// Sets whether the samples may be out of order within the late window.
+    pub(super) fn with_backlog(self, is_backlog: bool) -> Self {
+        Self { is_backlog, ..self }
     }
 
     /// Applies a part; nothing of it if it names a series that the shard never had, or needs a cold day.
@@ -393,12 +401,12 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Validates a sample of an existing series. The backlog of a deposed HA replica is late rather than out of order.
+    /// Validates a sample of an existing series. A backlog, as that of a deposed HA replica, is late rather than out of order.
     #[inline]
     fn decide(&mut self, state: &Replicated, head: &Head, slot: u32, newest: Newest, sample: OfferedSample) -> Result<Decision, Fault> {
         let backlog_limits;
         let mut rules = state.rules();
-        if self.gap_change.is_some_and(|change| change.is_backlog) {
+        if self.is_backlog || self.gap_change.is_some_and(|change| change.is_backlog) {
             let out_of_order_window_ms = state.limits.out_of_order_window_ms.max(state.limits.late_window_ms);
             backlog_limits = Limits { out_of_order_window_ms, ..state.limits };
             rules = Rules { limits: &backlog_limits, ..rules };

@@ -151,6 +151,9 @@ impl Excess {
                      Existing series are still accepted. {growth}Rejected new series {labels}"
                 );
             }
+            SeriesLimit::Import if *share == 0 => {
+                return format!("the workspace has no memory for the new series of a backlog (--storage.memory), such as {labels}");
+            }
             SeriesLimit::Import => {
                 return format!(
                     "limit of {limit} imported series per day exceeded (max_imported_series_per_day, {share} in this shard) \

@@ -91,6 +91,10 @@ pub async fn answer(
     let expectation = condition::expect(node, granted, etag::precondition(&head.headers), Part::IngestRules(id.to_owned()));
     let meta = newest(node.cluster()).await.map_err(unavailable)?;
     let stored = &meta.workspaces.get(id).ok_or_else(missing)?.service.ingest;
+    if meta.level < meta::LEVEL_SAFE_DEFAULTS {
+        // An older replica would not store it.
+        rules.ha_keep_unmatched = rules.ha_keep_unmatched.filter(|is_kept| *is_kept);
+    }
     rules.index_generated(stored, now_ms).map_err(ApiError::bad_data)?;
     let undone =
         rule_lists::undo_warning(expectation.as_ref(), stored.cost_plan.keys().filter(|name| !rules.cost_plan.contains_key(*name)).count());

@@ -2,13 +2,13 @@
 
 use super::{Format, Transport};
 use crate::ApiHandle;
+use crate::access::Granted;
 use crate::http::error::plain;
 use crate::http::mistake::{Head, Reader, explained, peek};
 use crate::metrics;
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use axum::response::Response;
-use base::scope::Scope;
 use cluster::view::Workspace;
 use exchange::sniff::{Content, sniff};
 use std::sync::Arc;
@@ -18,11 +18,11 @@ pub async fn export(
     node: &ApiHandle,
     transport: Transport,
     workspace: &Arc<Workspace>,
-    writes: &Scope,
+    granted: &Granted,
     request: Request<Body>,
 ) -> Response {
     if transport == Transport::Grpc {
-        return super::export::export(node, transport, workspace, writes, request).await;
+        return super::export::export(node, transport, workspace, granted, request).await;
     }
     let (parts, body) = request.into_parts();
     let (head, mut body) = Head::watch(body);
@@ -30,7 +30,7 @@ pub async fn export(
         // The request is refused without being read.
         peek(std::mem::take(&mut body)).await;
     }
-    let mut response = Box::pin(super::export::export(node, transport, workspace, writes, Request::from_parts(parts, body))).await;
+    let mut response = Box::pin(super::export::export(node, transport, workspace, granted, Request::from_parts(parts, body))).await;
     // Unknown fields are ignored, so other JSON decodes as an empty request.
     if response.status().is_success() && matches!(sniff(head.bytes()), Some(Content::JsonLines | Content::QueryResponse)) {
         metrics::count_refused_write("malformed");

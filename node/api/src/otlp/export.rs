@@ -2,6 +2,7 @@
 
 use super::{Format, Transport, response};
 use crate::ApiHandle;
+use crate::access::Granted;
 use crate::http::error::{RemoteWriteError, plain};
 use crate::http::extract::{BodyCharge, ReadLimits, announced_bytes, read_frames};
 use crate::metrics;
@@ -9,11 +10,11 @@ use axum::body::Body;
 use axum::http::header::CONTENT_ENCODING;
 use axum::http::{HeaderMap, Request, StatusCode};
 use axum::response::{IntoResponse, Response};
-use base::scope::Scope;
 use bytes::Bytes;
 use cluster::view::Workspace;
 use ingest::otlp::{Compression, Encoding};
 use ingest::room::Traffic;
+use ingest::write::Sender;
 use ingest::write::{Exported, OtlpRequest, Reservation, write_otlp};
 use std::sync::Arc;
 
@@ -51,18 +52,20 @@ impl IntoResponse for ExportError {
     }
 }
 
-/// Stores the points of an export request, if all its series are in `writes`. Points that are rejected permanently, and warnings,
+/// Stores the points of an export request, if all its series may be written. Points that are rejected permanently, and warnings,
 /// make a partial success.
 pub(super) async fn export(
     node: &ApiHandle,
     transport: Transport,
     workspace: &Arc<Workspace>,
-    writes: &Scope,
+    granted: &Granted,
     request: Request<Body>,
 ) -> Response {
     let Some(format) = Format::of(transport, request.headers()) else { return ExportError::MediaType.into_response() };
+    let import_right = &|| granted.import_right(node, &workspace.record.id);
+    let sender = Sender { scope: &granted.writes, is_forwarder: false, import_right };
     let result = match read(node, workspace, format, request).await {
-        Ok(request) => write_otlp(node.ingest(), workspace, writes, request).await.map_err(ExportError::from),
+        Ok(request) => write_otlp(node.ingest(), workspace, sender, request).await.map_err(ExportError::from),
         Err(error) => Err(error),
     };
     if let Err(ExportError::Write(error)) = &result {

@@ -10,7 +10,7 @@ use axum::http::{Method, Request};
 use axum::response::Response;
 use cluster::meta_client::{newest, propose};
 use cluster::propagation;
-use meta::otlp::OtlpSettings;
+use meta::otlp::{Delta, OtlpSettings};
 use meta::service::ServiceCommand;
 use meta::{MetaCommand, MetaResponse};
 use scraper::file::{Section, override_warning, reverts_settings};
@@ -57,6 +57,9 @@ pub async fn settings(node: &ApiHandle, id: &str, request: Request<Body>) -> Res
 
 fn success(settings: &OtlpSettings, Notes { warnings, is_reverted }: &Notes) -> Response {
     let mut body = json!({"status": "success", "data": settings});
+    if settings.delta == Delta::Auto {
+        body["data"]["delta"] = json!("auto");
+    }
     if !warnings.is_empty() {
         body["warnings"] = json!(warnings);
     }
@@ -130,7 +133,7 @@ mod tests {
     fn invalid_settings_are_named() {
         for (body, cause) in [
             ("", "expected a mapping"),
-            ("delta: convert", "`reject`, `store`, `counter`"),
+            ("delta: convert", "`store`, `counter`"),
             ("promote_resource_attribute: [a]", "promote_resource_attribute"),
             ("ignore_resource_attributes: [a]", "requires promote_all_resource_attributes"),
             ("{promote_all_resource_attributes: true, promote_resource_attributes: [a]}", "cannot both be set"),

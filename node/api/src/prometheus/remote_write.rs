@@ -7,8 +7,6 @@ use crate::http::extract::{BodyCharge, ReadLimits, announced_bytes, read_frames}
 use crate::http::mistake::{Reader, explained, peek};
 use crate::http::write_headers::check_headers;
 use crate::metrics;
-use crate::routes::{Endpoint, ImportEndpoint};
-use auth::Action;
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -16,9 +14,8 @@ use bytes::Bytes;
 use cluster::view::Workspace;
 use exchange::sniff::{Content, sniff};
 use ingest::decode::{DecodeError, Version};
-use ingest::import::Backlog;
 use ingest::room::Traffic;
-use ingest::write::{Accepted, ForbiddenCause, Reservation, Source, WriteError, WriteOutcome, Written, write};
+use ingest::write::{Accepted, ForbiddenCause, Reservation, Sender, Source, WriteError, WriteOutcome, Written, write_from};
 use std::sync::Arc;
 
 /// Stores what one request holds, if the caller may write all its series. Requests of version 2 are told how much of it is stored, whatever
@@ -37,13 +34,8 @@ pub async fn handle(
     };
     let (body, written, result) = match read(node, workspace, &head.headers, body).await {
         Ok((body, reservation)) => {
-            let WriteOutcome { written, mut result, .. } = if head.headers.contains_key(forward::BACKLOG_HEADER) {
-                Box::pin(write_backlog(node, workspace, granted, trail, version, body.clone(), reservation))
-                    .await
-                    .unwrap_or_else(WriteOutcome::failed)
-            } else {
-                write(node.ingest(), workspace, &granted.writes, Source::RemoteWrite { version, body: body.clone(), reservation }).await
-            };
+            let source = Source::RemoteWrite { version, body: body.clone(), reservation };
+            let WriteOutcome { written, mut result, .. } = write(node, workspace, granted, trail, &head.headers, source).await;
             // Each version skips the fields of the other, so such a body decodes as an empty request.
             let other = if version == Version::V1 { Content::RemoteWrite2 } else { Content::RemoteWrite1 };
             if result.is_ok() && written == Written::default() && sniff(&body) == Some(other) {
@@ -70,36 +62,27 @@ pub async fn handle(
     response
 }
 
-/// Tries a live write if the samples are recent enough, and otherwise imports them. An error means that no counts are known.
-async fn write_backlog(
+/// Writes a request. The import of a forwarded backlog is in the audit log, as other imports are.
+async fn write(
     node: &ApiHandle,
     workspace: &Arc<Workspace>,
     granted: &Granted,
     trail: &mut Trail,
-    version: Version,
-    body: Bytes,
-    reservation: Reservation,
-) -> Result<WriteOutcome, WriteError> {
-    let (id, bytes) = (workspace.record.id.as_str(), body.len());
-    let backlog = Backlog::read(node.ingest(), workspace, version, body.clone(), reservation.clone()).await?;
-    let verdict = granted.decide(node, Endpoint::Import(ImportEndpoint::Chunks), Action::ImportSamples, Some(id));
-    let denial = verdict.as_ref().and_then(|verdict| verdict.denial.as_ref());
-    if !backlog.is_too_old {
-        let source = Source::RemoteWrite { version, body, reservation: reservation.clone() };
-        let live = write(node.ingest(), workspace, &granted.writes, source).await;
-        // An import also takes the samples of a series that has newer ones.
-        if denial.is_some() || !matches!(live.result, Err(WriteError::Rejected { .. })) {
-            return Ok(live);
+    headers: &HeaderMap,
+    source: Source,
+) -> WriteOutcome {
+    let (id, is_forwarder) = (workspace.record.id.as_str(), headers.contains_key(forward::BACKLOG_HEADER));
+    let sender = Sender { scope: &granted.writes, is_forwarder, import_right: &|| granted.import_right(node, id) };
+    let outcome = write_from(node.ingest(), workspace, sender, source).await;
+    let is_denied =
+        matches!(outcome.result, Err(WriteError::Forbidden { cause: ForbiddenCause::ImportDenied(_) | ForbiddenCause::Import(_) }));
+    if is_forwarder && (outcome.has_imported || is_denied) {
+        let verdict = granted.decide_import(node, id);
+        if is_denied || verdict.as_ref().is_none_or(|verdict| verdict.denial.is_none()) {
+            trail.imports(node, granted, id, verdict.as_ref());
         }
-        reservation.claim().shrink_to(bytes);
     }
-    trail.imports(node, granted, id, verdict.as_ref());
-    if let Some(denial) = denial {
-        return Err(WriteError::Forbidden { cause: ForbiddenCause::ImportDenied(denial.to_string()) });
-    }
-    let imported = backlog.import(node.ingest(), workspace, &verdict.map(|verdict| verdict.writes).unwrap_or_default()).await;
-    drop(reservation);
-    Ok(imported)
+    outcome
 }
 
 async fn read(node: &ApiHandle, workspace: &Workspace, headers: &HeaderMap, body: Body) -> Result<(Bytes, Reservation), RemoteWriteError> {

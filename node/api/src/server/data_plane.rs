@@ -64,7 +64,7 @@ pub(super) async fn write(
     let _serving = begin_serving(node, &workspaces);
     Ok(match protocol {
         Protocol::RemoteWrite => remote_write::handle(node, &only.workspace, granted, request, trail).await,
-        Protocol::Otlp(transport) => Box::pin(otlp::export(node, transport, &only.workspace, &granted.writes, request)).await,
+        Protocol::Otlp(transport) => Box::pin(otlp::export(node, transport, &only.workspace, granted, request)).await,
     })
 }
 

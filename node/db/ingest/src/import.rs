@@ -13,7 +13,7 @@ mod source;
 #[cfg(test)]
 mod tests;
 
-pub use backlog::Backlog;
+pub(crate) use backlog::{Backlog, BacklogSelection, ImportedBacklog};
 pub use db_client::import_summary::Summary;
 pub use db_client::write::Series;
 pub use error::ImportError;
@@ -22,6 +22,7 @@ pub use lines::{LINE_BYTES_MAX, LineOptions};
 pub use source::Source;
 
 use crate::room::{Claim, FairPool, Traffic};
+use crate::route::Kind;
 use crate::{IngestHandle, metrics};
 use base::scope::Scope;
 use base::task;
@@ -100,9 +101,8 @@ pub struct Importer<'a> {
     workspace: &'a str,
     scope: &'a Scope,
     stall_max: Duration,
-    /// Whether the samples come from a backup.
-    is_restore: bool,
-    /// Whether they are a [`Backlog`].
+    kind: Kind,
+    /// Whether the samples are a [`Backlog`].
     is_backlog: bool,
     /// The name of the HA replica of the series whose labels name none.
     ha_replica: Option<Arc<str>>,
@@ -134,7 +134,7 @@ impl<'a> Importer<'a> {
             workspace: &workspace.record.id,
             scope,
             stall_max,
-            is_restore: false,
+            kind: Kind::Import,
             is_backlog: false,
             ha_replica: None,
             pending: Vec::new(),
@@ -161,7 +161,9 @@ impl<'a> Importer<'a> {
     /// # Errors
     /// As [`import`].
     pub async fn run(mut self, source: Source) -> Result<Summary, ImportError> {
-        self.is_restore = matches!(source, Source::Restored(_));
+        if matches!(source, Source::Restored(_)) {
+            self.kind = Kind::Restore;
+        }
         let feed: Box<dyn Feed> = match source {
             Source::Frames(body) => Box::new(Frames::new(body)),
             Source::Series(series) => Box::new(source::Listed::new(series, false)),
@@ -284,7 +286,7 @@ impl<'a> Importer<'a> {
     async fn deliver(&self, mut batches: Vec<Routed>) -> Result<(Summary, Summary), ImportError> {
         let (mut applied, mut filtered, mut deadline) = (Summary::default(), Summary::default(), None);
         loop {
-            let outdated = send::all(self.node, batches, self.stall_max, self.is_restore, &mut applied).await?;
+            let outdated = send::all(self.node, batches, self.stall_max, self.kind, &mut applied).await?;
             let Some(first) = outdated.first() else { return Ok((applied, filtered)) };
             if Instant::now() >= *deadline.get_or_insert_with(|| Instant::now() + self.stall_max) {
                 return Err(ImportError::unavailable("the shard map is being updated"));

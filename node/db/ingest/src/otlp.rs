@@ -98,14 +98,11 @@ impl OtlpError {
 /// Why points are rejected while the rest of their request is stored.
 #[derive(Clone, Debug, thiserror::Error)]
 enum Invalid {
-    #[error(
-        "delta temporality is not accepted; set OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE=cumulative in the SDK, \
-         or `delta: counter` or `delta: store` in the OTLP settings of the workspace"
-    )]
+    #[error("delta temporality is accepted once every node is upgraded")]
     Delta,
     #[error(
-        "a delta has no start time, or one that is not before its time, so it has no rate; \
-         set `delta: store` in the OTLP settings of the workspace and query it with sum_over_time"
+        "a delta has no start time, or one that is not before its time, so it has no rate under `delta: counter`; \
+         remove that setting from the OTLP settings of the workspace"
     )]
     DeltaStart,
     #[error("aggregation temporality {0} is neither cumulative (2) nor delta (1)")]

@@ -40,17 +40,25 @@ const CHARGE_TIME_MAX: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Write,
+    /// A write whose samples may be out of order within the late window.
+    LateWrite,
     /// Results of rules, and the metrics of the cluster itself.
     Rule,
     Scrape,
     Import,
     /// An import from a backup.
     Restore,
+    /// An import of the samples of a write that are older than the late window.
+    Backlog,
 }
 
 impl Kind {
     fn is_import(self) -> bool {
-        matches!(self, Self::Import | Self::Restore)
+        matches!(self, Self::Import | Self::Restore | Self::Backlog)
+    }
+
+    fn is_backlog(self) -> bool {
+        matches!(self, Self::LateWrite | Self::Backlog)
     }
 }
 
@@ -93,11 +101,10 @@ pub(crate) async fn import(
     node: &IngestHandle,
     workspace: &str,
     batch_id: u128,
-    is_restore: bool,
+    kind: Kind,
     part: &ShardWrite,
     deadline: Instant,
 ) -> PartOutcome {
-    let kind = if is_restore { Kind::Restore } else { Kind::Import };
     send(node, workspace, batch_id, kind, std::slice::from_ref(part), deadline).await.remove(0)
 }
 
@@ -218,8 +225,9 @@ async fn round(node: &IngestHandle, workspace: &str, open: Vec<Open>, attempt: u
     let local = join_all(local.into_iter().map(|part| async move {
         let Open { batch_id, generation, ref rows, ref twin, .. } = part;
         let (is_restore, is_scrape) = (part.kind == Kind::Restore, part.kind == Kind::Scrape);
-        let is_rule_output = part.kind == Kind::Rule;
-        let of_shard = QueuedWrite { batch_id, generation, rows: rows.clone(), twin: twin.clone(), is_restore, is_scrape, is_rule_output };
+        let (is_rule_output, is_backlog) = (part.kind == Kind::Rule, part.kind.is_backlog());
+        let (rows, twin) = (rows.clone(), twin.clone());
+        let of_shard = QueuedWrite { batch_id, generation, rows, twin, is_restore, is_scrape, is_rule_output, is_backlog };
         let receipt = write_local(node, part.shard, of_shard, part.kind, part.pause, left).await;
         record_stages(StageSite { node: node.cluster().store_id(), shard: part.shard }, receipt.queue_time, receipt.commit_time);
         (part, receipt.outcome)
@@ -277,7 +285,7 @@ async fn queue_fairly(
     let traffic = match kind {
         Kind::Rule => Traffic::Rules,
         Kind::Scrape => Traffic::Scrapes,
-        Kind::Write | Kind::Import | Kind::Restore => Traffic::of_write(Some(part.rows.len())),
+        Kind::Write | Kind::LateWrite | Kind::Import | Kind::Restore | Kind::Backlog => Traffic::of_write(Some(part.rows.len())),
     };
     let claim = node.proposal_room().claim(local.workspace.as_str(), traffic);
     if claim.admit(part.rows.len()).await.is_err() {
@@ -285,7 +293,7 @@ async fn queue_fairly(
     }
     let mut queued = std::pin::pin!(async {
         match limits::continuing::look_up(node.limits(), local, &part).await {
-            Ok(lookup) if kind != Kind::Write => local.queue.write_urgent(part, lookup).await,
+            Ok(lookup) if matches!(kind, Kind::Rule | Kind::Scrape) => local.queue.write_urgent(part, lookup).await,
             Ok(lookup) => local.queue.write_with(part, lookup, pause.and_then(|pause| node.batcher().wait(node.cluster(), pause))).await,
             Err(error) => Outcome::Unavailable(error.to_string()).into(),
         }

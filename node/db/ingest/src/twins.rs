@@ -4,6 +4,7 @@
 //! It is decided for each series, so that a request may hold those of several pairs and of none. `__replica__` is no part of what is stored.
 
 use super::decode::LabelBytes;
+use model::replicas::{has_replica_label, operator_shard};
 use std::sync::Arc;
 use storage::shard::twin::Twin;
 
@@ -22,6 +23,14 @@ pub fn take_from<'l>(labels: &mut Vec<LabelBytes<'l>>) -> Option<(&'l str, &'l s
     let found = (std::str::from_utf8(cluster).ok()?, std::str::from_utf8(replica).ok()?);
     labels.remove(replica_at);
     Some(found)
+}
+
+/// Returns the HA cluster of a series that only the replicas of one shard of the Prometheus Operator can stand in for, because a label
+/// names its replica. Each such shard needs an election of its own.
+pub(crate) fn cluster_of_operator_shard(labels: &[LabelBytes<'_>], cluster: &str, replica: &str) -> Option<String> {
+    let shard = operator_shard(replica)?;
+    let texts = labels.iter().filter_map(|(name, value)| std::str::from_utf8(name).ok().zip(std::str::from_utf8(value).ok()));
+    has_replica_label(texts, replica).then(|| format!("{cluster}/shard-{shard}"))
 }
 
 /// Numbers of twins, from 1; 0 stands for a sender that has none.

@@ -1,5 +1,6 @@
 //! The entry point for live samples: memory admission, splitting, the ingestion rate, routing, retries on a stale shard map, and metering.
 
+mod backlog;
 mod error;
 mod internal;
 mod memory;
@@ -10,6 +11,7 @@ mod result;
 mod tests;
 
 pub use crate::split::RuleSample;
+pub use backlog::{ImportRight, Sender};
 pub use db_client::write::OwnSample;
 pub use error::{ForbiddenCause, RefusedBacklog, RejectedCause, UnavailableCause, WriteError};
 pub use memory::Reservation;
@@ -19,12 +21,14 @@ pub use result::{Accepted, WriteOutcome, Written};
 use crate::IngestHandle;
 use crate::admit::AdmitLimits;
 use crate::decode::{BodyLimits, DecodeError, Version, claimed_bytes};
+use crate::import::{Backlog, BacklogSelection, ImportedBacklog};
 use crate::known::KnownSeries;
 use crate::metrics;
 use crate::otlp::{OtlpError, StaleMarker, endings, translate};
-use crate::route::{self, Kind, PartOutcome};
+use crate::route::{self, Kind, PartOutcome, RouteError};
 use crate::scrape::{Batch, BatchSlice};
 use crate::split::{ShardWrite, SplitRequest, SplitRules, Splitter};
+use backlog::{BacklogPlan, Circumstances};
 use base::scope::Scope;
 use base::span;
 use bytes::Bytes;
@@ -105,22 +109,53 @@ impl Source {
 ///
 /// Dropping the future leaves parts that may or may not be applied; repeating the write is safe.
 pub fn write<'a>(node: &'a IngestHandle, workspace: &'a Arc<Workspace>, scope: &'a Scope, source: Source) -> BoxFuture<'a, WriteOutcome> {
-    let work = async move { run_stages(node, workspace, scope, source).await.unwrap_or_else(WriteOutcome::failed) };
+    traced(node, run_stages(node, workspace, scope, source, None))
+}
+
+/// As [`write()`], for a remote write or OTLP request, whose samples may be older than the workspace's windows.
+pub fn write_from<'a>(
+    node: &'a IngestHandle,
+    workspace: &'a Arc<Workspace>,
+    sender: Sender<'a>,
+    source: Source,
+) -> BoxFuture<'a, WriteOutcome> {
+    traced(node, run_stages(node, workspace, sender.scope, source, Some(sender)))
+}
+
+fn traced<'a>(
+    node: &'a IngestHandle,
+    stages: impl Future<Output = Result<WriteOutcome, WriteError>> + Send + 'a,
+) -> BoxFuture<'a, WriteOutcome> {
+    let work = async move { stages.await.unwrap_or_else(WriteOutcome::failed) };
     Box::pin(node.cluster().tracer().trace("write", None, work, |outcome| outcome.result.is_ok()))
 }
 
 /// Runs the stages of a write. An error ends it before the shards have reported their results.
-async fn run_stages(node: &IngestHandle, workspace: &Arc<Workspace>, scope: &Scope, source: Source) -> Result<WriteOutcome, WriteError> {
+async fn run_stages(
+    node: &IngestHandle,
+    workspace: &Arc<Workspace>,
+    scope: &Scope,
+    source: Source,
+    sender: Option<Sender<'_>>,
+) -> Result<WriteOutcome, WriteError> {
     span::set_workspace(&workspace.record.id);
     let splitting = span::stage("split");
     let mut context = WriteContext::new(node, workspace, scope, &source);
     let mut split = context.split(Some(node.known())).await?;
+    let backlog = match sender.map(|sender| context.plan_backlog(&split, sender)).transpose()?.flatten() {
+        Some(plan) => Box::pin(context.take_backlog(&mut split, &plan)).await?.map(|backlog| (backlog, plan)),
+        None => None,
+    };
     drop(splitting);
     span::timed("rate_limit", context.charge(&split)).await?;
+    let imported = match backlog {
+        Some((backlog, plan)) => Some(span::timed("import", Box::pin(context.import(backlog, plan, &split))).await?),
+        None => None,
+    };
     let outcomes = span::timed("replicate", context.send_by_newest_map(&mut split)).await?;
     split.unlearn(&rejected_by_limits(&outcomes));
     node.known().learn(&split.learned, &split.twins);
-    Ok(context.finish(split, outcomes))
+    Ok(context.finish(split, outcomes, imported.as_ref()))
 }
 
 /// What the stages of one write share.
@@ -130,6 +165,9 @@ struct WriteContext<'a> {
     workspace: Arc<Workspace>,
     scope: &'a Scope,
     source: &'a Source,
+    kind: Kind,
+    /// The samples that are imported, and so are left out of the parts.
+    backlog: Option<Arc<BacklogSelection>>,
     admit: AdmitLimits,
     deadline: Instant,
 }
@@ -142,7 +180,56 @@ impl<'a> WriteContext<'a> {
         let cluster = node.cluster();
         let oldest_ms = cluster.meta().confirmed_ms().map_or(i64::MIN, |ms| ms.min(cluster.clock().now_ms()).saturating_sub(retention_ms));
         let admit = AdmitLimits::of(&workspace.record.quotas, oldest_ms);
-        Self { node, workspace: Arc::clone(workspace), scope, source, admit, deadline: route::deadline(node) }
+        Self {
+            node,
+            workspace: Arc::clone(workspace),
+            scope,
+            source,
+            kind: source.kind(),
+            backlog: None,
+            admit,
+            deadline: route::deadline(node),
+        }
+    }
+
+    /// Decides about the samples that are older than the out-of-order window, if there are any.
+    fn plan_backlog(&self, split: &SplitRequest, sender: Sender<'_>) -> Result<Option<BacklogPlan>, WriteError> {
+        let (cluster, workspace) = (self.node.cluster(), &self.workspace.record);
+        let now_ms = cluster.time().estimate().unwrap_or_else(|_| cluster.clock().now_ms());
+        let ordered_before_ms = backlog::window_start_ms(now_ms, workspace.limits.out_of_order_window_ms);
+        let Some(oldest_ms) = split.oldest_ms.filter(|oldest_ms| *oldest_ms < ordered_before_ms) else { return Ok(None) };
+        backlog::plan(Circumstances { meta: &cluster.meta().get(), workspace, now_ms, oldest_ms }, sender)
+    }
+
+    /// Takes the samples that are to be imported out of `split`.
+    async fn take_backlog(&mut self, split: &mut SplitRequest, plan: &BacklogPlan) -> Result<Option<Backlog>, WriteError> {
+        self.kind = plan.live;
+        let Some(range_ms) = plan.imported_ms.clone() else { return Ok(None) };
+        // An import needs the labels that the series cache has left out.
+        let parts: Arc<[ShardWrite]> = self.split(None).await?.parts.into();
+        let labeled = Arc::clone(&parts);
+        let selection = Arc::new(self.node.writes().run(move || BacklogSelection::of(&labeled, range_ms)).await?.map_err(malformed)?);
+        self.backlog = Some(Arc::clone(&selection));
+        *split = self.without_backlog(std::mem::take(split)).await?;
+        Ok(Some(Backlog { parts, selection }))
+    }
+
+    async fn without_backlog(&self, mut split: SplitRequest) -> Result<SplitRequest, WriteError> {
+        let Some(selection) = self.backlog.clone() else { return Ok(split) };
+        let remove = move || {
+            split.samples -= selection.remove_from(&mut split.parts).map_err(malformed)?;
+            Ok(split)
+        };
+        self.node.writes().run(remove).await?
+    }
+
+    /// Imports a backlog. The live samples in `split` have been charged, and get their full time afterwards.
+    async fn import(&mut self, backlog: Backlog, plan: BacklogPlan, split: &SplitRequest) -> Result<ImportedBacklog, WriteError> {
+        let imported = backlog.import(self.node, &self.workspace, &plan.scope, plan.import).await;
+        self.deadline = route::deadline(self.node);
+        let refund =
+            |_: &WriteError| self.node.limits().leases().put_back(Metered::Samples, &self.workspace.record.id, split.samples.into());
+        backlog::settle(imported, plan.import == Kind::Import).inspect_err(refund)
     }
 
     /// Decodes and validates the source, and sorts its rows by shard. The rows of `known` series have no labels.
@@ -150,9 +237,9 @@ impl<'a> WriteContext<'a> {
         match self.source {
             Source::RemoteWrite { version, body, reservation } => self.split_remote_write(known, *version, body, reservation).await,
             Source::Otlp(request) => loop {
-                let (message, attempt) = (request.message.clone(), request.attempt());
+                let (message, attempt, meta) = (request.message.clone(), request.attempt(), self.node.cluster().meta().get());
                 let work = move |splitter: &mut Splitter, workspace: &Workspace, rules: &SplitRules<'_>| {
-                    let translation = attempt.translation(&workspace.record.service.otlp, &workspace.record.limits);
+                    let translation = attempt.translation(&meta, &workspace.record);
                     Ok(translate(splitter, &message, &translation, rules)?)
                 };
                 let result = self.split_with(known, request.is_small(), work).await;
@@ -219,6 +306,7 @@ impl<'a> WriteContext<'a> {
         let inline = is_small && self.workspace.relabel.is_ready();
         let (workspace, splitters, known) = (Arc::clone(&self.workspace), Arc::clone(node.splitters()), known.cloned());
         let reservation = self.source.reservation().cloned();
+        let counts_pairs_once = node.cluster().meta().get().counts_pairs_once(&workspace.record);
         let work = move || {
             let _reservation = reservation;
             let generations = workspace.generations.as_ref().map_err(|error| UnavailableCause::ShardMap(*error))?;
@@ -227,6 +315,7 @@ impl<'a> WriteContext<'a> {
                 required: scope.sets(),
                 relabel: workspace.relabel.get().map_err(|error| UnavailableCause::RelabelRules(Box::new(error.clone())))?,
                 follows_twins: workspace.record.service.ingest.ha_deduplication,
+                counts_pairs_once,
                 ..SplitRules::new(&admit, generations, workspace.record.placement_key)
             };
             let split = splitters.with(|splitter| split(splitter, &workspace, &rules))?;
@@ -274,7 +363,7 @@ impl<'a> WriteContext<'a> {
             }
             wait = MAP_BACKOFF.after(wait);
             drop(std::mem::take(split));
-            *split = self.split(Some(self.node.known())).await?;
+            *split = self.without_backlog(self.split(Some(self.node.known())).await?).await?;
         }
     }
 
@@ -286,7 +375,7 @@ impl<'a> WriteContext<'a> {
         }
         // The reservation covers only one set of rows.
         parts.iter_mut().for_each(|part| part.rows = Bytes::new());
-        let whole = self.split(None).await?;
+        let whole = self.without_backlog(self.split(None).await?).await?;
         let Again { parts, mut outcomes, accepted } = Again::of(&parts, whole.parts, outcomes);
         metrics::count_ingested(&self.workspace.record.id, accepted);
         outcomes.extend(self.send(&parts).await);
@@ -294,9 +383,8 @@ impl<'a> WriteContext<'a> {
     }
 
     async fn send(&self, parts: &[ShardWrite]) -> Vec<PartOutcome> {
-        let Self { node, deadline, .. } = *self;
+        let Self { node, kind, deadline, .. } = *self;
         let id = &self.workspace.record.id;
-        let kind = self.source.kind();
         if order::is_one_turn(parts) {
             return route::write(node, id, kind, parts, deadline).await;
         }
@@ -311,7 +399,7 @@ impl<'a> WriteContext<'a> {
     }
 
     /// Combines the outcomes of the parts, and meters the write.
-    fn finish(&self, mut split: SplitRequest, mut outcomes: Vec<PartOutcome>) -> WriteOutcome {
+    fn finish(&self, mut split: SplitRequest, mut outcomes: Vec<PartOutcome>, imported: Option<&ImportedBacklog>) -> WriteOutcome {
         if !self.scope.is_all() {
             outcomes.iter_mut().for_each(PartOutcome::hide_growth);
         }
@@ -319,6 +407,9 @@ impl<'a> WriteContext<'a> {
             self.node.series_refusals().note(&self.workspace.record);
         }
         let mut outcome = conclude(&self.workspace.record.id, std::mem::take(&mut split.rejected), &outcomes);
+        if let Some(imported) = imported.filter(|_| !matches!(outcome.result, Err(WriteError::Unavailable { .. }))) {
+            backlog::add_imported(&mut outcome, imported);
+        }
         if matches!(self.source, Source::Otlp(_)) {
             outcome.written.rejected = outcome.written.rejected.min(split.points.into());
         }
@@ -349,6 +440,11 @@ impl<'a> WriteContext<'a> {
         metrics::count_discarded(&self.workspace.record.id, reason, u64::from(samples));
         self.node.limits().ledger().discard(&self.workspace.record.id, reason, u64::from(samples));
     }
+}
+
+/// This node has built the rows itself, so they are never malformed.
+fn malformed(error: tsdb::rows::RowError) -> WriteError {
+    UnavailableCause::Route(RouteError::Unavailable(error.to_string())).into()
 }
 
 /// Returns the positions in the request of the new series that a limit has rejected.

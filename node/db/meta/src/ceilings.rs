@@ -67,6 +67,11 @@ impl Ceilings {
         if problems.is_empty() { Ok(ceilings) } else { Err(problems) }
     }
 
+    /// Whether a window for late samples has a ceiling.
+    pub(crate) fn bounds_windows(&self) -> bool {
+        [OUT_OF_ORDER_WINDOW, LATE_WINDOW].iter().any(|name| self.0.contains_key(*name))
+    }
+
     fn of_quotas(&self) -> impl Iterator<Item = (&str, u64)> {
         Quotas::NAMES.iter().filter_map(|name| Some((*name, *self.0.get(*name)?)))
     }

@@ -19,9 +19,10 @@ pub struct IngestRecord {
     /// Set from feature level 8 on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ha_failover_timeout: Option<FailoverTimeout>,
-    /// Whether a series is stored from another replica if the elected one does not send it. Set from feature level 11 on.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub ha_keep_unmatched: bool,
+    /// Whether a series is stored from another replica if the elected one does not send it. `false` is stored from feature level 13 on.
+    /// Without a choice, see [`MetaState::keeps_unmatched`](crate::MetaState::keeps_unmatched).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ha_keep_unmatched: Option<bool>,
     /// The metrics that generated rules drop. See [`Self::index_generated`].
     #[serde(skip_serializing_if = "PlannedMetrics::is_empty")]
     pub cost_plan: PlannedMetrics,
@@ -79,7 +80,7 @@ impl Default for IngestRecord {
             write_relabel_configs: Vec::new(),
             ha_deduplication: true,
             ha_failover_timeout: None,
-            ha_keep_unmatched: false,
+            ha_keep_unmatched: None,
             cost_plan: PlannedMetrics::new(),
         }
     }

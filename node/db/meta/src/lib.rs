@@ -62,6 +62,7 @@ pub mod state;
 pub mod stop_lease;
 #[cfg(any(test, feature = "test-util"))]
 pub mod testing;
+mod unchosen;
 pub mod usage;
 pub mod versions;
 

@@ -50,8 +50,10 @@ pub enum TranslationStrategy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Delta {
-    /// They are rejected.
-    Reject,
+    /// They are stored with a [mark](model::sample::mark_delta), by which `rate` tells them from cumulative samples. Below feature
+    /// level 13 they are rejected, which gave this default its stored name.
+    #[serde(rename = "reject", alias = "auto")]
+    Auto,
     /// They are stored as sent.
     Store,
     /// They are stored as sent, and queries treat each as a counter that began at its start timestamp.
@@ -90,7 +92,7 @@ impl Default for OtlpSettings {
             convert_histograms_to_nhcb: false,
             label_name_underscore_sanitization: true,
             label_name_preserve_multiple_underscores: true,
-            delta: Delta::Reject,
+            delta: Delta::Auto,
         }
     }
 }
@@ -106,7 +108,7 @@ impl OtlpSettings {
     #[must_use]
     pub fn warning(&self, uses_start_timestamps: bool) -> Option<&'static str> {
         (self.delta == Delta::Store && !uses_start_timestamps)
-            .then_some("with `delta: store`, rate and increase give wrong results for deltas; use sum_over_time, or set `delta: counter`")
+            .then_some("with `delta: store`, rate and increase give wrong results for deltas; use sum_over_time, or remove the setting")
     }
 
     /// Bytes of the listed attribute names.

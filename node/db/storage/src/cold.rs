@@ -94,7 +94,9 @@ pub fn after(node: &StorageHandle, workspace: &Workspace) -> Option<Duration> {
     after_ms(&node.cluster().meta().get(), &workspace.record).map(|ms| Duration::from_millis(ms.unsigned_abs()))
 }
 
-pub(crate) fn after_ms(meta: &MetaState, workspace: &WorkspaceRecord) -> Option<i64> {
+/// As [`after`], by this state.
+#[must_use]
+pub fn after_ms(meta: &MetaState, workspace: &WorkspaceRecord) -> Option<i64> {
     let default_ms = meta.cold.as_ref()?.after_ms;
     workspace.service.cold_after_days.map_or(default_ms, |days| (days > 0).then(|| i64::from(days) * DAY_MS))
 }

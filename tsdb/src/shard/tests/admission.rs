@@ -37,7 +37,7 @@ fn write_rejecting(replica: &mut Replica, origin: Origin<'_>, batch_id: u128, ro
     let (mut builder, rows) = (EntryBuilder::new(T0, 1), encode_rows(rows));
     let input = PartInput { batch_id, generation: 1, origin, rows: &rows };
     let rejection = Rejection { growth: "Why. ".to_owned(), ..Rejection::default() };
-    builder.add_part_with(&replica.shard, input, &Continuing::default(), |_, _| Admission::Reject(rejection)).unwrap();
+    builder.add_part_with(&replica.shard, input, &crate::resolve::PartOptions::default(), |_, _| Admission::Reject(rejection)).unwrap();
     ApplyResponse::decode(&replica.apply(builder.finish())).unwrap().parts.remove(0)
 }
 
@@ -46,7 +46,14 @@ fn write_continuing(replica: &mut Replica, continuing: u32, moving_series: u64, 
     let (mut builder, rows) = (EntryBuilder::new(T0, 1), encode_rows(rows));
     let input = PartInput { batch_id: replica.log.len() as u128, generation: 1, origin: Origin::RemoteWrite, rows: &rows };
     let continuing = Continuing { ordinals: (0..continuing).collect(), moving_series };
-    builder.add_part_with(&replica.shard, input, &continuing, |_, _| Admission::Admit).unwrap();
+    builder
+        .add_part_with(
+            &replica.shard,
+            input,
+            &crate::resolve::PartOptions { continuing: continuing.clone(), ..Default::default() },
+            |_, _| Admission::Admit,
+        )
+        .unwrap();
     ApplyResponse::decode(&replica.apply(builder.finish())).unwrap().parts.remove(0)
 }
 

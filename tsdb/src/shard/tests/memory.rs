@@ -80,8 +80,11 @@ fn c16_a_leader_short_of_memory_takes_samples_of_its_series_and_no_others() {
     let mut builder = EntryBuilder::new(T0, 1);
     let defer = |_, _: &[crate::resolve::NewRow<'_>]| crate::resolve::Admission::Defer;
     let (old, new) = (encode_rows(&[(series(1), T0 + 1, 1.0)]), encode_rows(&[(series(2), T0 + 1, 1.0)]));
-    assert_eq!(builder.add_part_with(&replica.shard, input(&new), &entry::Continuing::default(), defer), Err(PartError::NewSeries));
-    builder.add_part_with(&replica.shard, input(&old), &entry::Continuing::default(), defer).unwrap();
+    assert_eq!(
+        builder.add_part_with(&replica.shard, input(&new), &crate::resolve::PartOptions::default(), defer),
+        Err(PartError::NewSeries)
+    );
+    builder.add_part_with(&replica.shard, input(&old), &crate::resolve::PartOptions::default(), defer).unwrap();
     assert_eq!(builder.parts(), 1);
 }
 

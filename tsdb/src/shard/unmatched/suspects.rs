@@ -44,6 +44,8 @@ struct Suspect {
     stored_ms: Option<Timestamp>,
     expires_ms: Timestamp,
     stage: SuspectStage,
+    /// Whether a label has the name of its replica, once that has been asked.
+    repeats_name: Option<bool>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +83,7 @@ impl Suspects {
             let has_just_stopped = stored_ms.is_some_and(|stored_ms| sent_ms.saturating_sub(stored_ms) < 2 * timeout_ms);
             let stage = SuspectStage::AwaitsStandby(sent_ms.saturating_add(if has_just_stopped { 1 } else { timeout_ms }));
             if self.tracked.len() < SUSPECTS_MAX {
-                self.tracked.insert(key, Suspect { stored_ms, expires_ms, stage });
+                self.tracked.insert(key, Suspect { stored_ms, expires_ms, stage, repeats_name: None });
             }
             return false;
         };
@@ -99,6 +101,12 @@ impl Suspects {
             suspect.stage = SuspectStage::Unmatched;
         }
         suspect.stage == SuspectStage::Unmatched
+    }
+
+    /// Returns whether a label of an unmatched series has the name of its replica. Calls `find` only once, because it needs the labels.
+    pub(super) fn repeats_name<E>(&mut self, key: SuspectKey, find: impl FnOnce() -> Result<bool, E>) -> Result<bool, E> {
+        let Some(suspect) = self.tracked.get_mut(&key) else { return find() };
+        Ok(*suspect.repeats_name.insert(suspect.repeats_name.map_or_else(find, Ok)?))
     }
 
     pub(super) fn needs_example(&self, key: SuspectKey, twin: Twin<'_>) -> bool {

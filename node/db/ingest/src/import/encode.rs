@@ -42,7 +42,7 @@ const FUTURE_MARGIN_MS: i64 = 3_600_000;
 pub(super) struct Plan {
     pub(super) workspace: Arc<Workspace>,
     pub(super) scope: Scope,
-    /// Whether the samples are a forwarded backlog.
+    /// Whether the samples are the backlog of a sender, which destinations get as they get live samples.
     pub(super) is_backlog: bool,
     /// The name of the HA replica that all series come from.
     pub(super) ha_replica: Option<Arc<str>>,
@@ -154,17 +154,30 @@ impl<'a> Encoder<'a> {
         }
         let follows_twins = !is_internal && self.plan.workspace.record.service.ingest.ha_deduplication;
         let twin = if follows_twins { twins::take_from(&mut stored) } else { None };
+        let text = |bytes| std::str::from_utf8(bytes).unwrap_or_default();
+        let labels = Labels::from_sorted(stored.iter().map(|(name, value)| (text(name), text(value))));
+        if !is_internal {
+            self.check_scope(&labels)?;
+        }
+        Ok(Fate::Kept(labels, self.replica_of(twin)))
+    }
+
+    /// Refuses a series that the label policy does not allow.
+    pub(super) fn check_scope(&self, labels: &Labels) -> Result<(), ImportError> {
+        let scope = &self.plan.scope;
+        if scope.is_all() || scope.sets().iter().any(|set| matches_all(set, labels)) {
+            return Ok(());
+        }
+        let series = crate::admit::series_text(&bytes_of(&labels.iter().collect::<Vec<_>>()));
+        Err(ImportError::Forbidden { series, scope: scope.to_string() })
+    }
+
+    /// Returns the HA replica of a series whose labels have named this cluster and replica, or none.
+    pub(super) fn replica_of(&self, twin: Option<(&str, &str)>) -> Option<HaReplica> {
         let key = self.plan.workspace.record.placement_key;
         let (hash, id) = (|value: &str| xxh3_64_with_seed(value.as_bytes(), key), |name: &str| HaReplica::id(name, key));
         let labeled = twin.map(|(cluster, replica)| HaReplica { cluster: Some(hash(cluster)), replica: id(replica) });
-        let replica = labeled.or_else(|| Some(HaReplica { cluster: None, replica: id(self.plan.ha_replica.as_deref()?) }));
-        let text = |bytes| std::str::from_utf8(bytes).unwrap_or_default();
-        let labels = Labels::from_sorted(stored.iter().map(|(name, value)| (text(name), text(value))));
-        let scope = &self.plan.scope;
-        if !is_internal && !scope.is_all() && !scope.sets().iter().any(|set| matches_all(set, &labels)) {
-            return Err(ImportError::Forbidden { series: crate::admit::series_text(&stored), scope: scope.to_string() });
-        }
-        Ok(Fate::Kept(labels, replica))
+        labeled.or_else(|| Some(HaReplica { cluster: None, replica: id(self.plan.ha_replica.as_deref()?) }))
     }
 
     /// Takes samples of a series in any order, and leaves `samples` empty.

@@ -2,7 +2,7 @@
 
 use super::encode::Routed;
 use super::{ImportError, RETRY_PAUSE, Summary};
-use crate::route::{self, PartOutcome};
+use crate::route::{self, Kind, PartOutcome};
 use crate::split::ShardWrite;
 use crate::{IngestHandle, metrics};
 use futures::future::try_join_all;
@@ -18,7 +18,7 @@ pub(super) async fn all(
     node: &IngestHandle,
     batches: Vec<Routed>,
     stall_max: Duration,
-    is_restore: bool,
+    kind: Kind,
     summary: &mut Summary,
 ) -> Result<Vec<Routed>, ImportError> {
     let mut by_shard: BTreeMap<ShardId, Vec<Routed>> = BTreeMap::new();
@@ -26,7 +26,7 @@ pub(super) async fn all(
         by_shard.entry(batch.shard).or_default().push(batch);
     }
     let mut outdated = Vec::new();
-    for (applied, rest) in try_join_all(by_shard.into_values().map(|batches| in_order(node, batches, stall_max, is_restore))).await? {
+    for (applied, rest) in try_join_all(by_shard.into_values().map(|batches| in_order(node, batches, stall_max, kind))).await? {
         summary.add(applied);
         outdated.extend(rest);
     }
@@ -38,11 +38,11 @@ async fn in_order(
     node: &IngestHandle,
     batches: Vec<Routed>,
     stall_max: Duration,
-    is_restore: bool,
+    kind: Kind,
 ) -> Result<(Summary, Vec<Routed>), ImportError> {
     let (mut summary, mut batches) = (Summary::default(), batches.into_iter());
     while let Some(batch) = batches.next() {
-        let Some(verdict) = one(node, &batch, is_restore, Instant::now() + stall_max).await? else {
+        let Some(verdict) = one(node, &batch, kind, Instant::now() + stall_max).await? else {
             return Ok((summary, std::iter::once(batch).chain(batches).collect()));
         };
         metrics::count_imported(&batch.workspace.record.id, u64::from(verdict.accepted));
@@ -52,7 +52,7 @@ async fn in_order(
 }
 
 /// Returns the final result of a batch, or `None` if it is outdated. All attempts have the same ID, so the shard applies at most one.
-async fn one(node: &IngestHandle, routed: &Routed, is_restore: bool, deadline: Instant) -> Result<Option<PartVerdict>, ImportError> {
+async fn one(node: &IngestHandle, routed: &Routed, kind: Kind, deadline: Instant) -> Result<Option<PartVerdict>, ImportError> {
     let Routed { shard, generation, batch, workspace } = routed;
     let part = ShardWrite {
         shard: *shard,
@@ -70,7 +70,7 @@ async fn one(node: &IngestHandle, routed: &Routed, is_restore: bool, deadline: I
         if now.service.retention_rules != then.service.retention_rules || now.generations != then.generations {
             return Ok(None);
         }
-        let reason = match route::import(node, id, batch_id, is_restore, &part, deadline.min(route::deadline(node))).await {
+        let reason = match route::import(node, id, batch_id, kind, &part, deadline.min(route::deadline(node))).await {
             PartOutcome::Final(verdict) => return Ok(Some(verdict)),
             PartOutcome::StaleMap(_) => return Ok(None),
             PartOutcome::Unfinished(error) => error.to_string(),

@@ -40,7 +40,14 @@ impl Setup {
         let (admit, generations) = (AdmitLimits::new(1), GenerationList::new(vec![generation]).unwrap());
         let known = uses_cache.then_some(&self.known);
         let rules = SplitRules { known, relabel: &self.relabel, follows_twins: true, ..SplitRules::new(&admit, &generations, 7) };
-        let how = Translation { settings: &self.settings, accepted_ms: 1..=1 << 42, target_info_step_ms: 150_000, budget: self.budget };
+        let how = Translation {
+            settings: &self.settings,
+            marks_deltas: true,
+            accepted_ms: 1..=1 << 42,
+            backlog_from_ms: 1,
+            target_info_step_ms: 150_000,
+            budget: self.budget,
+        };
         let split = translate(&mut Splitter::default(), message, &how, &rules)?;
         self.known.learn(&split.learned, &split.twins);
         Ok(split)

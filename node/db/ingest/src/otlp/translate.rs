@@ -17,6 +17,7 @@ use model::Timestamp;
 use model::histogram::FloatHistogram;
 use model::limits::LABELS_BYTES_MAX;
 use series::{Base, Member};
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -36,8 +37,12 @@ const TARGET_INFO: usize = 0;
 pub struct Translation<'s> {
     /// The OTLP settings of the workspace.
     pub settings: &'s OtlpSettings,
-    /// The timestamps that shards accept. Only points within them extend `target_info`.
+    /// Whether all nodes know the [mark](model::sample::mark_delta) of a delta.
+    pub marks_deltas: bool,
+    /// The timestamps within the windows of the workspace. `target_info` covers the whole time between such points.
     pub accepted_ms: RangeInclusive<Timestamp>,
+    /// The oldest timestamp that is stored. Before `accepted_ms`, `target_info` covers only the times of points, which may be months apart.
+    pub backlog_from_ms: Timestamp,
     /// The interval between samples of `target_info`.
     pub target_info_step_ms: i64,
     /// Bytes that the series may take.
@@ -93,6 +98,8 @@ struct Context {
     scope: LabelSet,
     /// The first and last accepted timestamps of the resource's points.
     times_ms: Option<(Timestamp, Timestamp)>,
+    /// The first of its older points in each step of `target_info`, by the number of the step.
+    backlog_ms: BTreeMap<i64, Timestamp>,
 }
 
 impl Context {
@@ -169,6 +176,7 @@ impl<'t, 'g, 'b> Translator<'t, 'g, 'b> {
         let resource = field_of(resource_metrics, 1)?;
         let hash = recover(self.read_resource(resource))?.map(|()| self.hash(self.settings_hash, &[resource.rest()]));
         self.context.times_ms = None;
+        self.context.backlog_ms.clear();
         each_message(resource_metrics, 2, |scope_metrics| {
             self.spend(MESSAGE_BYTES)?;
             let hash = match &hash {
@@ -251,15 +259,15 @@ impl<'t, 'g, 'b> Translator<'t, 'g, 'b> {
 
     /// Whether each point of the metric is a counter that began at its start time.
     fn is_delta_counter(&self, metric: &Metric<'_>) -> bool {
-        metric.temporality == DELTA && self.how.settings.delta == Delta::Counter && (metric.is_monotonic || metric.shape != Shape::Sum)
+        metric.temporality == DELTA && self.how.settings.delta != Delta::Store && (metric.is_monotonic || metric.shape != Shape::Sum)
     }
 
     /// Returns the position of the metric's family.
     fn family(&mut self, metric: &Metric<'b>) -> Result<usize, Stop> {
         let Metric { name, help, unit, shape, temporality, is_monotonic, .. } = *metric;
         match (temporality, self.how.settings.delta) {
-            (CUMULATIVE, _) | (DELTA, Delta::Store | Delta::Counter) => {}
-            (DELTA, Delta::Reject) => return Err(Invalid::Delta.into()),
+            (DELTA, Delta::Auto) if !self.how.marks_deltas => return Err(Invalid::Delta.into()),
+            (CUMULATIVE | DELTA, _) => {}
             (other, _) => return Err(Invalid::Temporality(other).into()),
         }
         let hash = self.hash(0, &[name, unit, &[shape as u8, temporality as u8, is_monotonic.into()]]);
@@ -288,7 +296,9 @@ impl<'t, 'g, 'b> Translator<'t, 'g, 'b> {
 
     /// Adds `target_info` for the current resource: from its first point at regular steps, and at its last point.
     fn target_info(&mut self, resource_hash: u128) -> Result<(), Stop> {
-        let Some((first_ms, last_ms)) = self.context.times_ms else { return Ok(()) };
+        if self.context.times_ms.is_none() && self.context.backlog_ms.is_empty() {
+            return Ok(());
+        }
         let has_own_labels = self.resource_attributes.iter().any(|(key, _)| !is_identifying(key));
         let is_named = |label| self.context.identifying.has(label) || self.resource_attributes.get(label).is_some_and(|v| !v.is_empty());
         if !has_own_labels || !(is_named("job") || is_named("instance")) {
@@ -298,7 +308,8 @@ impl<'t, 'g, 'b> Translator<'t, 'g, 'b> {
         self.exemplars.clear();
         let base = Base { hash: resource_hash, family: TARGET_INFO, point: None };
         let step_ms = usize::try_from(self.how.target_info_step_ms).unwrap_or(usize::MAX).max(1);
-        for timestamp_ms in (first_ms..last_ms).step_by(step_ms).chain([last_ms]) {
+        let steps = self.context.times_ms.into_iter().flat_map(|(first_ms, last_ms)| (first_ms..last_ms).step_by(step_ms).chain([last_ms]));
+        for timestamp_ms in std::mem::take(&mut self.context.backlog_ms).into_values().chain(steps) {
             self.add(&base, Member::Plain, Record { timestamp_ms, start_ms: 0, value: Value::Float(1.0) }, None)?;
         }
         Ok(())

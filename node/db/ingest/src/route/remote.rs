@@ -139,6 +139,7 @@ fn to_wire(part: &Open, rows: Bytes) -> WritePart {
         is_restore: part.kind == Kind::Restore,
         is_scrape: part.kind == Kind::Scrape,
         is_rule_output: part.kind == Kind::Rule,
+        is_backlog: part.kind.is_backlog(),
         pause_ms: part.pause.map_or(0, |pause| u32::try_from(pause.as_millis()).unwrap_or(u32::MAX)),
         twin: part.twin.as_ref().map(|twin| WireTwin { cluster: twin.cluster.to_string(), replica: twin.replica.to_string() }),
     }
@@ -200,7 +201,8 @@ fn start_parts<'a>(
 }
 
 async fn write_part(node: &IngestHandle, part: WritePart, left: Duration) -> WriteReceipt {
-    let WritePart { shard, generation, batch_id, rows, is_import, is_restore, is_scrape, is_rule_output, twin, pause_ms } = part;
+    let WritePart { shard, generation, batch_id, rows, is_import, is_restore, is_scrape, is_rule_output, is_backlog, twin, pause_ms } =
+        part;
     let pause = (pause_ms > 0).then(|| Duration::from_millis(pause_ms.into()));
     let Ok(batch_id) = <[u8; 16]>::try_from(batch_id.as_ref()).map(u128::from_le_bytes) else {
         return Outcome::Unavailable("batch id is not 16 bytes".to_owned()).into();
@@ -212,7 +214,7 @@ async fn write_part(node: &IngestHandle, part: WritePart, left: Duration) -> Wri
         (.., true) => Kind::Rule,
         _ => Kind::Write,
     };
-    let queued = QueuedWrite { batch_id, generation, rows, twin, is_restore, is_scrape, is_rule_output };
+    let queued = QueuedWrite { batch_id, generation, rows, twin, is_restore, is_scrape, is_rule_output, is_backlog };
     write_local(node, ShardId(shard), queued, kind, pause, left).await
 }
 

@@ -85,6 +85,8 @@ pub(super) struct OpenParts<'a> {
     generations: &'a GenerationList,
     /// Bytes that a part of the first sender probably takes.
     part_bytes: usize,
+    /// `Timestamp::MAX` until a sample is placed.
+    oldest_ms: Timestamp,
     /// Whether a full part ends only between series with different placement hashes.
     pub(super) keeps_histograms_whole: bool,
 }
@@ -97,7 +99,22 @@ impl<'a> OpenParts<'a> {
         // A row without labels takes a third to a half of what its series takes in the body.
         let part_bytes = (body_bytes / 2 / shards).min(PART_BYTES_TARGET);
         let (open, by_shard) = (Vec::new(), HashMap::new());
-        Self { open, by_slot, first: None, by_shard, has_overflowed: false, generations, part_bytes, keeps_histograms_whole: false }
+        Self {
+            open,
+            by_slot,
+            first: None,
+            by_shard,
+            has_overflowed: false,
+            generations,
+            part_bytes,
+            oldest_ms: Timestamp::MAX,
+            keeps_histograms_whole: false,
+        }
+    }
+
+    /// The oldest timestamp that was placed.
+    pub(super) fn oldest_ms(&self) -> Option<Timestamp> {
+        Some(self.oldest_ms).filter(|oldest_ms| *oldest_ms < Timestamp::MAX)
     }
 
     /// The rows of a part begun before.
@@ -123,6 +140,7 @@ impl<'a> OpenParts<'a> {
         admit_sample(sample, limits)?;
         let too_old = Refusal::TooOld { timestamp_ms: sample.timestamp_ms };
         let generation = self.generations.index_at(sample.timestamp_ms).ok_or(too_old)?;
+        self.oldest_ms = self.oldest_ms.min(sample.timestamp_ms);
         match adding.current {
             Some((known, part)) if known == generation => Ok(part),
             _ => {

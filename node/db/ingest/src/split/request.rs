@@ -7,7 +7,7 @@ use crate::known::{KnownSeries, Learned};
 use crate::otlp::Ending;
 use crate::twins::Twins;
 use crate::verdict::Rejections;
-use model::{GenerationList, Matcher};
+use model::{GenerationList, Matcher, Timestamp};
 use relabel::Relabel;
 use std::collections::BTreeSet;
 
@@ -28,6 +28,8 @@ pub struct SplitRules<'a> {
     pub relabel: &'a Relabel,
     /// Whether of senders with the same series one is followed at a time; else the label that tells them apart is one like others.
     pub follows_twins: bool,
+    /// See [`meta::MetaState::counts_pairs_once`].
+    pub counts_pairs_once: bool,
     /// The memory that splitting a remote write body may take beside the body.
     pub bytes_max: usize,
     /// Beyond `bytes_max`, rows are only measured, up to this size.
@@ -46,6 +48,7 @@ impl<'a> SplitRules<'a> {
             required: &[],
             relabel: Relabel::NONE,
             follows_twins: false,
+            counts_pairs_once: false,
             bytes_max: usize::MAX,
             measured_bytes_max: usize::MAX,
         }
@@ -58,7 +61,7 @@ impl<'a> SplitRules<'a> {
 
     /// Tells what becomes of labels from what becomes of them under other rules.
     pub(super) fn fingerprint(&self) -> u64 {
-        self.relabel.fingerprint() ^ u64::from(self.follows_twins)
+        self.relabel.fingerprint() ^ u64::from(self.follows_twins) ^ (u64::from(self.counts_pairs_once) << 1)
     }
 }
 
@@ -97,6 +100,8 @@ pub struct SplitRequest {
     pub exemplars_dropped: u32,
     /// Floats and histograms in the parts.
     pub samples: u32,
+    /// The oldest timestamp in the parts of a remote write or OTLP request.
+    pub oldest_ms: Option<Timestamp>,
     /// Data points of an OTLP request; 0 for other sources.
     pub points: u32,
     /// Empty for sources other than OTLP.

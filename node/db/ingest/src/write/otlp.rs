@@ -10,8 +10,8 @@ use super::{Reservation, WriteError};
 use crate::IngestHandle;
 use crate::otlp::{EXPANDED_BYTES_MAX, Encoding, OtlpError, Translation, json};
 use bytes::Bytes;
-use meta::otlp::OtlpSettings;
-use meta::state::Limits;
+use meta::MetaState;
+use meta::state::WorkspaceRecord;
 use model::Timestamp;
 use model::limits::{FUTURE_MS_MAX, REMOTE_WRITE_DECODED_BYTES_MAX};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -115,9 +115,16 @@ pub(super) struct Attempt {
 }
 
 impl Attempt {
-    pub(super) fn translation<'s>(self, settings: &'s OtlpSettings, limits: &Limits) -> Translation<'s> {
+    pub(super) fn translation<'s>(self, meta: &MetaState, workspace: &'s WorkspaceRecord) -> Translation<'s> {
+        let limits = workspace.limits;
         let window_ms = limits.late_window_ms.max(limits.out_of_order_window_ms).min(limits.retention_ms);
-        let accepted_ms = self.now_ms.saturating_sub(window_ms)..=self.now_ms.saturating_add(FUTURE_MS_MAX);
-        Translation { settings, accepted_ms, target_info_step_ms: self.lookback_ms / 2, budget: self.budget }
+        Translation {
+            settings: &workspace.service.otlp,
+            marks_deltas: meta.level >= meta::LEVEL_SAFE_DEFAULTS,
+            accepted_ms: self.now_ms.saturating_sub(window_ms)..=self.now_ms.saturating_add(FUTURE_MS_MAX),
+            backlog_from_ms: self.now_ms.saturating_sub(if meta.takes_backlogs(workspace) { limits.retention_ms } else { window_ms }),
+            target_info_step_ms: self.lookback_ms / 2,
+            budget: self.budget,
+        }
     }
 }

@@ -14,13 +14,15 @@ pub struct WriteOutcome {
     pub written: Written,
     /// What the sender is told.
     pub result: Result<Accepted, WriteError>,
+    /// Whether some samples were imported, because they are older than the windows.
+    pub has_imported: bool,
     /// Empty for sources other than OTLP.
     pub(super) findings: Findings,
 }
 
 impl WriteOutcome {
     pub(crate) fn new(written: Written, result: Result<Accepted, WriteError>) -> Self {
-        Self { written, result, findings: Findings::default() }
+        Self { written, result, has_imported: false, findings: Findings::default() }
     }
 
     /// Returns the outcome of a write for which no counts are known.

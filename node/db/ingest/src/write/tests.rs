@@ -12,7 +12,7 @@ fn rejected_by_shard(ordinal: u32) -> PartOutcome {
 
 #[test]
 fn c7_any_part_without_a_final_outcome_makes_the_request_503() {
-    let unfinished = PartOutcome::Unfinished(route::RouteError::NoLeader(ShardId(1)));
+    let unfinished = PartOutcome::Unfinished(RouteError::NoLeader(ShardId(1)));
     let accepted = PartOutcome::Final(PartVerdict { accepted: 3, ..PartVerdict::default() });
     let WriteOutcome { written, result, .. } = conclude("w", Rejections::default(), &[rejected_by_shard(1), accepted, unfinished]);
     assert!(matches!(result, Err(WriteError::Unavailable { .. })));

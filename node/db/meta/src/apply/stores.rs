@@ -59,6 +59,9 @@ impl MetaState {
             let begins_encrypting = (crate::LEVEL_KEYS..crate::LEVEL_ENCRYPTED_STATE).contains(&self.level)
                 && level >= crate::LEVEL_ENCRYPTED_STATE
                 && self.workspaces.values().any(|workspace| workspace.wrapped_key.is_some());
+            if (self.level..level).contains(&(crate::LEVEL_SAFE_DEFAULTS - 1)) {
+                self.begin_keeping_unmatched();
+            }
             self.level = level;
             self.revision += 1;
             if begins_encrypting {

@@ -32,6 +32,8 @@ const REPORTED_FOR: Duration = Duration::from_secs(150);
 const REPORTED_MAX: usize = 8;
 /// Imports wait unless the room is at least one in this many of the bytes in use. The rest is for live writes.
 const IMPORT_MARGIN: u64 = 16;
+/// How long backlogs wait for a checkpoint and an eviction to make room. The current samples of their senders wait behind them.
+const BACKLOG_WAIT: Duration = Duration::from_secs(60);
 /// A head of this size takes no new series before its first measurement, as after a restart.
 const UNMEASURED_BYTES_MAX: u64 = 256 << 10;
 /// The estimated memory of a series is less than this many times the size of its row.
@@ -138,6 +140,8 @@ pub struct Allowance {
     watch: Mutex<Option<GrowthWatch>>,
     /// Oldest first.
     refusals: Mutex<Vec<(Instant, SeriesRefusal)>>,
+    /// Since when every question has found no room for imports.
+    short_since: Mutex<Option<Instant>>,
 }
 
 impl Allowance {
@@ -292,7 +296,16 @@ impl Allowance {
     /// Whether an import may add series.
     pub(super) fn has_room_for_imports(&self) -> bool {
         let mut grants = self.grants.lock();
-        grants.room().bytes > grants.measured.used.bytes() / IMPORT_MARGIN
+        let has_room = grants.room().bytes > grants.measured.used.bytes() / IMPORT_MARGIN;
+        drop(grants);
+        let mut short_since = self.short_since.lock();
+        *short_since = (!has_room).then(|| short_since.unwrap_or_else(Instant::now));
+        has_room
+    }
+
+    /// Whether imports have lacked room for so long that a backlog goes on without its new series.
+    pub(super) fn refuses_backlog_series(&self) -> bool {
+        !self.has_room_for_imports() && self.short_since.lock().is_some_and(|since| since.elapsed() >= BACKLOG_WAIT)
     }
 
     /// Whether idle series should leave the head, because new ones are refused or soon will be.

@@ -24,7 +24,8 @@ pub async fn submit(node: &StorageHandle, local: &LocalShard, part: QueuedWrite)
     if !has_memory(node) {
         return Outcome::Overloaded;
     }
-    if !part.is_restore && !local.allowance.has_room_for_imports() {
+    let adds_no_series = part.is_backlog && local.allowance.refuses_backlog_series();
+    if !part.is_restore && !adds_no_series && !local.allowance.has_room_for_imports() {
         return Outcome::Unavailable("the workspace has used its fair share of the memory for series (--storage.memory)".to_owned());
     }
     // Applying the batch may read any day, to find the newest sample of a series, and damage would halt this replica.

@@ -239,7 +239,10 @@ impl Runner {
         let has_quota = !part.is_restore && self.local.shard.rules_version() >= RulesVersion::V3;
         let payload = match self.meta.workspace(self.local.workspace.as_str()).filter(|_| has_quota) {
             Some(workspace) => {
-                let quota = settings::import_quota(&workspace.record, part.generation);
+                let mut quota = settings::import_quota(&workspace.record, part.generation);
+                if part.is_backlog && self.local.allowance.refuses_backlog_series() {
+                    quota.share = 0;
+                }
                 tsdb::entry::limited_import(time_ms, part.batch_id, part.generation, quota, &part.rows)
             }
             None => tsdb::entry::import(time_ms, part.batch_id, part.generation, &part.rows),
@@ -260,6 +263,8 @@ impl Runner {
         // The entry time of a new shard can lag behind the samples that it gets.
         let now_ms = time_ms.max(self.time.latest());
         let moving_series = self.local.moving_series(now_ms);
+        let meta = self.meta.get();
+        let counts_pairs_once = meta.workspaces.get(self.local.workspace.as_str()).is_some_and(|record| meta.counts_pairs_once(record));
         for Waiting { part, lookup, reply, .. } in self.local.queue.take() {
             // A series that was evicted after the lookup would be taken for a new one. The router repeats the part.
             if lookup.as_ref().is_some_and(|lookup| lookup.early_evictions != self.local.shard.early_evictions()) {
@@ -275,7 +280,8 @@ impl Runner {
                 continue;
             }
             let is_rule_output = part.is_rule_output;
-            let added = builder.add_part_with(&self.local.shard, input, &continuing, |new, rows| {
+            let options = tsdb::resolve::PartOptions { continuing, is_backlog: part.is_backlog, counts_pairs_once };
+            let added = builder.add_part_with(&self.local.shard, input, &options, |new, rows| {
                 self.admit(NewPart { new, rows, is_rule_output }, now_ms, &mut new_series)
             });
             match added {

@@ -220,7 +220,7 @@ settings! {
     COLD_QUERY_MAX_BYTES = May, "cold.query_max_bytes", "cold.query-max-bytes", "BYTES", "16GiB", "Maximum bytes that one query may read from the cold store. Cached data does not count.";
     COLD_QUERY_MAX_REQUESTS = May, "cold.query_max_requests", "cold.query-max-requests", "N", "50000", "Maximum number of requests that one query may send to the cold store.";
     COLD_QUERY_CONCURRENCY = May, "cold.query_concurrency", "cold.query-concurrency", "N", "4", "Maximum number of queries that read from the cold store at once on this node.";
-    LIMITS_LATE_WINDOW = Should, "limits.late_window", "limits.late-window", "DURATION", "3h", "Default for new workspaces: maximum age of a sample that is the newest of its series. A longer out-of-order window takes precedence.";
+    LIMITS_LATE_WINDOW = Should, "limits.late_window", "limits.late-window", "DURATION", "3h", "Default for new workspaces: maximum age of a sample that is the newest of its series. A longer out-of-order window takes precedence. While both windows have their defaults, older samples are imported.";
     LIMITS_OUT_OF_ORDER_WINDOW = Should, "limits.out_of_order_window", "limits.out-of-order-window", "DURATION", "1h", "Default for new workspaces: maximum age of a sample that is not the newest of its series.";
     INGEST_BATCH_WAIT = May, "ingest.batch_wait", "ingest.batch-wait", "BOOL", "true", "Delays small writes of concurrent senders, so that they share log entries, messages and syncs. Turn it off for the lowest write latency.";
     QUERY_TIMEOUT = May, "query.timeout", "query.timeout", "DURATION", "2m", "Maximum duration of a query, including its time in the queue.";

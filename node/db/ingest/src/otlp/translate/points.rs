@@ -5,8 +5,9 @@ use super::{MESSAGE_BYTES, Translator};
 use crate::decode::wire::Wire;
 use crate::otlp::read::{DELTA, Metric, Point, Shape};
 use crate::otlp::{Invalid, Stop, buckets};
+use meta::otlp::Delta;
 use model::histogram::{CounterResetHint, FloatHistogram};
-use model::sample::stale_nan;
+use model::sample::{mark_delta, stale_nan};
 use std::sync::Arc;
 use tsdb::record::{Record, Value};
 
@@ -34,8 +35,12 @@ impl<'b> Translator<'_, '_, 'b> {
     pub(super) fn point(&mut self, wire: Wire<'b>, metric: &Metric<'b>, family: usize, metric_hash: u128) -> Result<(), Stop> {
         let shape = metric.shape;
         let mut point = Point::read(wire, shape, metric_hash, &mut self.lists)?;
-        if self.is_delta_counter(metric) && !point.is_stale && (point.start_ms == 0 || point.start_ms >= point.timestamp_ms) {
-            return Err(Invalid::DeltaStart.into());
+        if self.is_delta_counter(metric) && !point.is_stale {
+            let start_ms = Some(point.start_ms).filter(|start_ms| (1..point.timestamp_ms).contains(start_ms));
+            point.start_ms = match self.how.settings.delta {
+                Delta::Auto => mark_delta(start_ms.unwrap_or(0)),
+                Delta::Store | Delta::Counter => start_ms.ok_or(Invalid::DeltaStart)?,
+            };
         }
         let base = Base { hash: self.sink.hash(&self.lists.identity), family, point: Some((wire, shape.attributes_field())) };
         self.has_base = false;
@@ -66,6 +71,9 @@ impl<'b> Translator<'_, '_, 'b> {
         if self.how.accepted_ms.contains(&time_ms) {
             let (first_ms, last_ms) = self.context.times_ms.unwrap_or((time_ms, time_ms));
             self.context.times_ms = Some((first_ms.min(time_ms), last_ms.max(time_ms)));
+        } else if (self.how.backlog_from_ms..*self.how.accepted_ms.start()).contains(&time_ms) {
+            let first_ms = self.context.backlog_ms.entry(time_ms / self.how.target_info_step_ms.max(1)).or_insert(time_ms);
+            *first_ms = time_ms.min(*first_ms);
         }
         Ok(())
     }

@@ -53,7 +53,7 @@ impl<'b> Translator<'_, '_, 'b> {
     /// Notes that a point without a recorded value ends the stored series of each of `kinds`. A kind is a list of examples, of which
     /// the first that relabeling keeps stands for all buckets or quantiles.
     pub(super) fn end(&mut self, base: &Base<'b>, timestamp_ms: Timestamp, kinds: &[&[Member]], is_native: bool) -> Result<(), Stop> {
-        if kinds.is_empty() || !self.how.accepted_ms.contains(&timestamp_ms) {
+        if kinds.is_empty() || !(self.how.backlog_from_ms..=*self.how.accepted_ms.end()).contains(&timestamp_ms) {
             return Ok(());
         }
         let mut ending = Ending { timestamp_ms, selectors: Vec::with_capacity(kinds.len()), is_native };

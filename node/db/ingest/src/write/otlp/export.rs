@@ -3,9 +3,8 @@
 use super::OtlpRequest;
 use crate::otlp::endings::{self, Ending};
 use crate::split::Findings;
-use crate::write::{Accepted, RejectedCause, Source, UnavailableCause, WriteError, WriteOutcome, write};
+use crate::write::{Accepted, RejectedCause, Sender, Source, UnavailableCause, WriteError, WriteOutcome, write_from};
 use crate::{IngestHandle, route};
-use base::scope::Scope;
 use cluster::view::Workspace;
 use futures::future::BoxFuture;
 use promql::EvalError;
@@ -26,20 +25,20 @@ pub struct Exported {
     pub warnings: Vec<String>,
 }
 
-/// Writes the points of `request` to a workspace, if all its series are in `scope`. Repeating the write is safe.
+/// Writes the points of `request` to a workspace, if its sender may write all its series. Repeating the write is safe.
 ///
 /// # Errors
 /// Any [`WriteError`] but [`WriteError::Rejected`].
 pub fn write_otlp<'a>(
     node: &'a IngestHandle,
     workspace: &'a Arc<Workspace>,
-    scope: &'a Scope,
+    sender: Sender<'a>,
     request: OtlpRequest,
 ) -> BoxFuture<'a, Result<Exported, WriteError>> {
     Box::pin(async move {
         // The request holds the memory for its endings, so it must outlive the write.
         let request = Arc::new(request);
-        let WriteOutcome { written, result, findings } = write(node, workspace, scope, Source::Otlp(Arc::clone(&request))).await;
+        let WriteOutcome { written, result, findings, .. } = write_from(node, workspace, sender, Source::Otlp(Arc::clone(&request))).await;
         let Findings { mut warnings, mut endings } = findings;
         let rejected = match result {
             Ok(Accepted::Deduplicated) => return Ok(Exported { rejected: None, warnings }),
@@ -58,7 +57,7 @@ pub fn write_otlp<'a>(
                 bytes += ending.bytes();
                 batch.push(ending);
             }
-            match Box::pin(end_series(node, workspace, scope, batch, request.lookback_ms)).await {
+            match Box::pin(end_series(node, workspace, sender, batch, request.lookback_ms)).await {
                 Ok(()) => {}
                 Err(WriteError::Rejected { cause }) => failure = failure.or(Some(cause)),
                 Err(error) => return Err(error),
@@ -73,7 +72,7 @@ pub fn write_otlp<'a>(
 async fn end_series(
     node: &IngestHandle,
     workspace: &Arc<Workspace>,
-    scope: &Scope,
+    sender: Sender<'_>,
     batch: Vec<Ending>,
     lookback_ms: i64,
 ) -> Result<(), WriteError> {
@@ -97,7 +96,7 @@ async fn end_series(
     };
     let markers = node.writes().run(work).await?;
     if !markers.is_empty() {
-        write(node, workspace, scope, Source::StaleMarkers(markers.into())).await.result?;
+        write_from(node, workspace, sender, Source::StaleMarkers(markers.into())).await.result?;
     }
     Ok(())
 }

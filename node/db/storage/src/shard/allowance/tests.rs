@@ -4,7 +4,7 @@ use super::*;
 use model::seal::Seal;
 use model::{Generation, Labels, LogPoint, ReplicaId, Sample, ShardId, WorkspaceId};
 use std::ops::Range;
-use tsdb::entry::{self, Continuing, Origin, RulesVersion};
+use tsdb::entry::{self, Origin, RulesVersion};
 use tsdb::resolve::{EntryBuilder, PartInput};
 use tsdb::store::faults::FaultPlan;
 use tsdb::verdict::{ApplyResponse, PartVerdict};
@@ -63,7 +63,7 @@ impl Leader {
         let rows = rows.finish();
         let input = PartInput { batch_id: self.entries.into(), generation: 1, origin: Origin::RemoteWrite, rows: &rows };
         let mut builder = EntryBuilder::new(self.now_ms, 1);
-        let added = builder.add_part_with(&self.shard, input, &Continuing::default(), |new, rows| {
+        let added = builder.add_part_with(&self.shard, input, &tsdb::resolve::PartOptions::default(), |new, rows| {
             self.allowance.admit(&self.shard, NewPart { new, rows, is_rule_output }, self.now_ms, true)
         });
         added.unwrap();
@@ -136,6 +136,21 @@ async fn a_refusal_is_reported_until_it_is_not_repeated_for_a_scrape_interval() 
     assert_eq!(leader.allowance.refusals().len(), 1);
     tokio::time::advance(Duration::from_secs(1)).await;
     assert_eq!(leader.allowance.refusals(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_waits_a_minute_for_series_memory_and_anew_once_there_was_room() {
+    let leader = Leader::after_explosion(1);
+    for _ in 0..2 {
+        leader.measure(Room::default());
+        assert!(!leader.allowance.refuses_backlog_series());
+        tokio::time::advance(BACKLOG_WAIT - Duration::from_secs(1)).await;
+        assert!(!leader.allowance.refuses_backlog_series());
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert!(leader.allowance.refuses_backlog_series());
+        leader.measure(Room { bytes: 1 << 40, ..Room::default() });
+        assert!(!leader.allowance.refuses_backlog_series());
+    }
 }
 
 #[test]

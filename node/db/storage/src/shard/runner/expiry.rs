@@ -41,7 +41,7 @@ impl Runner {
         if !shard.has_map() {
             return None;
         }
-        let settings = settings::due(&shard, &workspace.record).filter(|payload| entry::frees_space(payload));
+        let settings = settings::due(&shard, &self.meta.get(), &workspace.record).filter(|payload| entry::frees_space(payload));
         settings.or_else(|| self.due_settlement()).or_else(|| {
             let now_ms = self.stamp(term).ok()?;
             let undoable_ms = self.expiry_delay(workspace)?.kept_retention_ms.saturating_sub(shard.limits().retention_ms).max(0);

@@ -11,7 +11,7 @@ impl Runner {
     /// The next entry that brings the shard's settings up to date with the workspace's, or its time back to the cluster's.
     pub(super) fn due_settings(&self) -> Option<Bytes> {
         let workspace = self.meta.workspace(self.local.workspace.as_str())?;
-        settings::due(&self.local.shard, &workspace.record).or_else(|| {
+        settings::due(&self.local.shard, &self.meta.get(), &workspace.record).or_else(|| {
             let now_ms = self.time.now().ok()?;
             self.meta.steps_back(self.local.shard.time_ms(), now_ms).then(|| tsdb::entry::step_back(now_ms))
         })

@@ -24,6 +24,9 @@ pub struct QueuedWrite {
     pub is_scrape: bool,
     /// Whether the rows are the results of rules.
     pub is_rule_output: bool,
+    /// Whether they are the backlog of a sender. Live rows may then be out of order within the late window, and an imported batch waits
+    /// only briefly for series memory.
+    pub is_backlog: bool,
 }
 
 /// Which series of a part are active in the workspace, but not in the shard.

@@ -229,6 +229,7 @@ mod tests {
             twin: None,
             is_restore: false,
             is_scrape: false,
+            is_backlog: false,
             is_rule_output: false,
         }
     }

@@ -1,6 +1,7 @@
 //! The entries that bring a shard's settings up to date with those of its workspace.
 
 use bytes::Bytes;
+use meta::MetaState;
 use meta::ingest::FailoverTimeout;
 use meta::quotas::IMPORTED_SERIES_PER_DAY_DEFAULT;
 use meta::state::{self, WorkspaceRecord};
@@ -8,8 +9,8 @@ use tsdb::Shard;
 use tsdb::entry::{self, Budget, Limits, RulesVersion};
 use tsdb::forward::{ForwardEntry, Start};
 
-/// Returns the next entry to propose, or `None` if the shard is up to date.
-pub(super) fn due(shard: &Shard, workspace: &WorkspaceRecord) -> Option<Bytes> {
+/// Returns the next entry to propose, or `None` if the shard is up to date. `meta` must not be older than `workspace`.
+pub(super) fn due(shard: &Shard, meta: &MetaState, workspace: &WorkspaceRecord) -> Option<Bytes> {
     let state::Limits { version, out_of_order_window_ms, late_window_ms, retention_ms, exemplars_max } = workspace.limits;
     let applied_version = shard.limits().version;
     if applied_version < version {
@@ -28,8 +29,8 @@ pub(super) fn due(shard: &Shard, workspace: &WorkspaceRecord) -> Option<Bytes> {
         return None;
     }
     let ingest = &workspace.service.ingest;
-    if shard.ha_keeps_unmatched() != ingest.ha_keep_unmatched {
-        return Some(entry::set_ha_keep_unmatched(ingest.ha_keep_unmatched));
+    if shard.ha_keeps_unmatched() != meta.keeps_unmatched(workspace) {
+        return Some(entry::set_ha_keep_unmatched(meta.keeps_unmatched(workspace)));
     }
     let timeout_ms = ingest.ha_failover_timeout.map(FailoverTimeout::as_ms);
     (shard.ha_failover_timeout_ms() != timeout_ms).then(|| entry::set_ha_failover_timeout(timeout_ms))

@@ -63,7 +63,16 @@ fn confirm(meta: &MetaView, clock: &dyn Clock) {
 }
 
 fn part(batch_id: u128) -> QueuedWrite {
-    QueuedWrite { batch_id, generation: 1, rows: Bytes::new(), twin: None, is_restore: false, is_scrape: false, is_rule_output: false }
+    QueuedWrite {
+        batch_id,
+        generation: 1,
+        rows: Bytes::new(),
+        twin: None,
+        is_restore: false,
+        is_scrape: false,
+        is_backlog: false,
+        is_rule_output: false,
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -15,7 +15,7 @@ const SET_KEEP_UNMATCHED: u8 = 27;
 /// Applies all entries that are due and returns their kinds.
 fn catch_up(shard: &Shard, state: &MetaState) -> Vec<u8> {
     let apply_next = || {
-        let entry = due(shard, &state.workspaces["w"])?;
+        let entry = due(shard, state, &state.workspaces["w"])?;
         let index = shard.applied().map_or(0, |point| point.index + 1);
         shard.apply(LogPoint { term: 1, leader: ReplicaId(1), index }, &entry).unwrap();
         Some(entry[1])
@@ -51,9 +51,16 @@ fn c1_a_shard_gets_the_newest_write_rules_and_outdated_metadata_reverts_nothing(
     assert_eq!(shard.ha_failover_timeout_ms(), None);
 
     let outdated = state.clone();
-    let command = ServiceCommand::PutIngestRules { rules: IngestRecord { ha_keep_unmatched: true, ..IngestRecord::default() } };
+    let command = ServiceCommand::PutIngestRules { rules: IngestRecord { ha_keep_unmatched: Some(true), ..IngestRecord::default() } };
     state.apply(MetaCommand::Serve { id: "w".to_owned(), command, token: None, now_ms: 1 });
     assert_eq!(catch_up(&shard, &state), [SET_LIMITS, SET_KEEP_UNMATCHED]);
+    assert!(catch_up(&shard, &outdated).is_empty() && shard.ha_keeps_unmatched());
+
+    set_timeout(&mut state, None);
+    assert_eq!(catch_up(&shard, &state), [SET_LIMITS, SET_KEEP_UNMATCHED]);
+    let outdated = state.clone();
+    state.apply(MetaCommand::RaiseToFloor { level: meta::LEVEL_SAFE_DEFAULTS });
+    assert_eq!(catch_up(&shard, &state), [SET_LIMITS, SET_KEEP_UNMATCHED], "the default begins with its level");
     assert!(catch_up(&shard, &outdated).is_empty() && shard.ha_keeps_unmatched());
 }
 
