@@ -59,6 +59,8 @@ pub struct KubernetesSource {
     pub ca_file: Option<PathBuf>,
     /// The addresses that may be sent the token, in addition to the API server: networks and their ports.
     pub token_recipients: Vec<(IpNet, RangeInclusive<u16>)>,
+    /// The ports that may be sent the token on the addresses of the Kubernetes nodes.
+    pub token_node_ports: Vec<RangeInclusive<u16>>,
     /// If not empty, a server at any address may be sent the token if it has a certificate from the CA for this name.
     pub api_server_name: String,
     /// Whether a job that names the token scrapes `http` targets without it. Otherwise those scrapes fail.

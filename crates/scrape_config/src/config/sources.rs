@@ -96,11 +96,16 @@ fn cluster(section: &Section<'_>, reader: &mut Reader<'_>) -> Result<KubernetesS
         return Err(tenant::refused(&setting, "Flotilla does not support it").at(section.line_of("api_server")));
     }
     let mut token_recipients = Vec::new();
-    for recipient in sections(section, "token_recipients", &["networks ports"])? {
+    let mut token_node_ports = Vec::new();
+    for recipient in sections(section, "token_recipients", &["networks nodes ports"])? {
+        let has_nodes = recipient.bool_or("nodes", false)?;
         let (networks, mut ports) = (networks(&recipient)?, ports(&recipient)?);
-        recipient.ensure(!networks.is_empty(), "networks", "a token recipient needs networks")?;
+        recipient.ensure(has_nodes || !networks.is_empty(), "networks", "a token recipient needs networks or nodes")?;
         if ports.is_empty() {
             ports.push(1..=u16::MAX);
+        }
+        if has_nodes {
+            token_node_ports.extend(ports.clone());
         }
         token_recipients.extend(networks.into_iter().flat_map(|network| ports.iter().map(move |ports| (network, ports.clone()))));
     }
@@ -111,6 +116,7 @@ fn cluster(section: &Section<'_>, reader: &mut Reader<'_>) -> Result<KubernetesS
         scrape_token_file: reader.file(section, "scrape_token_file")?,
         ca_file: reader.file(section, "ca_file")?,
         token_recipients,
+        token_node_ports,
         api_server_name: section.short_text("api_server_name")?,
         omits_token_over_http: section.bool_or("omit_token_over_http", false)?,
         monitors: monitors.iter().map(monitor).collect::<Result<_, _>>()?,

@@ -48,8 +48,9 @@ use scrape_config::job::{Job, Protocol};
 use scrape_config::result::Body;
 use scrape_config::source::{Access, Source, Sources};
 use scrape_config::target::Target;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
@@ -128,6 +129,8 @@ struct Shared {
     parts: Parts,
     interceptor: RwLock<Option<Interceptor>>,
     scopes: scope::Scopes,
+    /// The addresses of the Kubernetes nodes, by source. A source is missing until its nodes have been listed.
+    node_addresses: watch::Sender<HashMap<String, HashSet<IpAddr>>>,
     files: files::Files,
     memory: Arc<memory::Pool>,
     slots: slots::Slots,
@@ -169,6 +172,7 @@ impl Fetcher {
         Self(Arc::new(Shared {
             interceptor: RwLock::default(),
             scopes: scope::Scopes::default(),
+            node_addresses: watch::Sender::default(),
             files: files::Files::default(),
             memory: Arc::new(memory::Pool::new(parts.pool_bytes)),
             slots: slots::Slots::new((parts.connections_max / 2).max(1)),
@@ -176,6 +180,11 @@ impl Fetcher {
             workers: Lane::for_queries(),
             parts,
         }))
+    }
+
+    /// Changes the addresses of the Kubernetes nodes, by source. They may be sent its token on its `token_node_ports`.
+    pub fn change_node_addresses(&self, change: impl FnOnce(&mut HashMap<String, HashSet<IpAddr>>)) {
+        self.0.node_addresses.send_modify(change);
     }
 
     /// Sends all further scrapes to `interceptor`.

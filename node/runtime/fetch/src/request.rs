@@ -50,7 +50,7 @@ pub(super) async fn probe(shared: &Shared, scope: &Scope, address: &str, http: &
     let (session, url) = start_session(shared, scope, address, http).await?;
     let mut route = session.route(&url)?;
     if session.sends_token {
-        source::protect_token(&mut route, &url, session.api.as_ref())?;
+        session.protect_token(&mut route, &url).await?;
     }
     let uri: Uri = Redirects::new(url).uri().try_into().map_err(|_| BAD_URL)?;
     Ok(scope.client(shared, route).await?.probe(&uri).await?)
@@ -106,7 +106,7 @@ impl Session<'_> {
             request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(AGENT));
             if is_trusted {
                 if self.sends_token {
-                    source::protect_token(&mut route, redirects.url(), self.api.as_ref())?;
+                    self.protect_token(&mut route, redirects.url()).await?;
                 }
                 for (name, value) in private {
                     request.headers_mut().try_append(name, value.clone()).map_err(|_| BAD_HEADER)?;
@@ -121,6 +121,15 @@ impl Session<'_> {
                 return Ok(response);
             }
         }
+    }
+
+    /// Nodes come and go, so each request is checked against them, and not each connection.
+    async fn protect_token(&self, route: &mut Route, url: &Url) -> Result<(), FetchError> {
+        source::protect_token(route, url, self.api.as_ref())?;
+        if let Some(own) = self.scope.source.as_ref().filter(|_| route.is_for_token_recipients) {
+            route.is_for_token_recipients = !source::is_recipient_node(self.shared, own, url).await;
+        }
+        Ok(())
     }
 
     async fn send_once(&self, route: Route, request: Request<Full<Bytes>>) -> Result<Response<Body>, FetchError> {

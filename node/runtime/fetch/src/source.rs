@@ -139,6 +139,16 @@ pub(super) fn is_api_alias(url: &Url) -> bool {
     url.scheme() == "https" && url.port().is_none() && url.host_str().is_some_and(|host| API_ALIASES.contains(&host.trim_end_matches('.')))
 }
 
+/// Returns whether a URL names a Kubernetes node that may be sent the token. Waits until the nodes have been listed.
+pub(super) async fn is_recipient_node(shared: &Shared, source: &Source, url: &Url) -> bool {
+    let mut ports = source.kubernetes.iter().flat_map(|kubernetes| &kubernetes.token_node_ports);
+    let is_listed = url.port_or_known_default().is_some_and(|port| ports.any(|ports| ports.contains(&port)));
+    let ip = url.host_str().and_then(|host| host.trim_matches(['[', ']']).parse::<IpAddr>().ok());
+    let Some(ip) = ip.filter(|_| is_listed) else { return false };
+    let mut addresses = shared.node_addresses.subscribe();
+    addresses.wait_for(|all| all.contains_key(&source.name)).await.is_ok_and(|all| all[&source.name].contains(&ip))
+}
+
 /// Restricts the route of a request with the token to the API server or to the `token_recipients`.
 ///
 /// The API server must prove itself with the CA of the source, whatever the tenant's TLS settings say.

@@ -48,6 +48,7 @@ pub fn start(node: &Arc<ScraperHandle>) {
     let tasks = node.local.tasks();
     tasks.spawn("scrape leaders", run(Arc::clone(node)));
     tasks.spawn("AlertmanagerConfig objects", monitors::routing::run(Arc::clone(node)));
+    tasks.spawn("addresses of Kubernetes nodes", crate::discovery::kubernetes::node_addresses::run(Arc::clone(node)));
     tasks.spawn("provisioned dashboards", dashboards::run(Arc::clone(node)));
     tasks.spawn("scrape announcements", sync::run_announcer(Arc::clone(node)));
     tasks.spawn("scrape lists", sync::run_fetcher(Arc::clone(node)));

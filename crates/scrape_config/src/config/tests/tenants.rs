@@ -96,6 +96,7 @@ fn the_sources_file_of_the_manual_is_read() {
     let cluster = all.get("production").unwrap().kubernetes.as_ref().unwrap();
     assert_eq!(cluster.api, KubernetesApi::InCluster);
     assert_eq!(cluster.token_recipients, [("10.0.1.0/24".parse().unwrap(), 10250..=10250)]);
+    assert_eq!(cluster.token_node_ports, [10257..=10257, 10259..=10259]);
     assert_eq!((cluster.monitors[0].workspace.as_str(), cluster.monitors[0].namespace_selector.as_str()), ("default", "team=web"));
     assert_eq!(sources("").unwrap(), Sources::default());
 }

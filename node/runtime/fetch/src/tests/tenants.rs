@@ -85,6 +85,8 @@ struct Cluster {
     scraper: Scraper,
     api: Server,
     kubelet: Server,
+    /// Has a port that may get the token on Kubernetes nodes.
+    node: Server,
     /// Has a certificate from the CA of the source, too.
     pod: Server,
     dir: TempDir,
@@ -99,6 +101,7 @@ impl Cluster {
         let ((acceptor, pem), dir) = (certificate(), tempfile::tempdir().unwrap());
         let api = Server::start("127.0.0.1", Some(if is_api_genuine { acceptor.clone() } else { certificate().0 }), forward);
         let (kubelet, pod) = (Server::start("127.0.0.1", Some(certificate().0), ok), Server::start("127.0.0.1", Some(acceptor), ok));
+        let node = Server::start("127.0.0.1", Some(certificate().0), ok);
         fs::write(dir.path().join("token"), "hunter2\n").unwrap();
         fs::write(dir.path().join("ca"), pem).unwrap();
         let kubernetes = Some(KubernetesSource {
@@ -106,11 +109,12 @@ impl Cluster {
             scrape_token_file: Some(dir.path().join("token")),
             ca_file: Some(dir.path().join("ca")),
             token_recipients: vec![("127.0.0.1/32".parse().unwrap(), kubelet.address.port()..=kubelet.address.port())],
+            token_node_ports: vec![node.address.port()..=node.address.port()],
             api_server_name: api_server_name.to_owned(),
             omits_token_over_http,
             monitors: Vec::new(),
         });
-        Self { scraper: Scraper::tenant(parts(), Source { kubernetes, ..source("127.0.0.1/32") }), api, kubelet, pod, dir }
+        Self { scraper: Scraper::tenant(parts(), Source { kubernetes, ..source("127.0.0.1/32") }), api, kubelet, node, pod, dir }
     }
 
     async fn scrape_with_token(&self, url: &str) -> Result<String, FetchError> {
@@ -137,6 +141,21 @@ async fn the_token_goes_only_to_the_api_server_and_the_listed_recipients() {
     assert_eq!(pod.authorization(), None);
     let again = cluster.scrape_with_token(&pod.url("/")).await;
     assert_eq!(again, Err(denied(Denial::TokenRecipient)), "an open connection is no way around the rule");
+}
+
+#[tokio::test]
+async fn the_token_goes_to_a_port_of_nodes_only_while_its_address_is_that_of_a_node() {
+    let cluster = Cluster::new(true);
+    let url = cluster.node.url("/");
+    let list =
+        |ip: &str| cluster.scraper.fetcher.change_node_addresses(|all| drop(all.insert("s".to_owned(), [ip.parse().unwrap()].into())));
+    let (scraped, ()) = tokio::join!(biased; cluster.scrape_with_token(&url), async { list("127.0.0.1") });
+    assert!(scraped.is_ok(), "a scrape waits for the first list: {scraped:?}");
+    assert_eq!(cluster.node.authorization().unwrap(), "Bearer hunter2");
+    assert_eq!(cluster.scrape_with_token(&cluster.pod.url("/")).await, Err(denied(Denial::TokenRecipient)), "another port");
+    list("127.0.0.2");
+    assert_eq!(cluster.scrape_with_token(&url).await, Err(denied(Denial::TokenRecipient)), "a pod has the address now");
+    assert_eq!(cluster.node.log().len(), 1);
 }
 
 #[tokio::test]

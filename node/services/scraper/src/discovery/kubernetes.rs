@@ -8,11 +8,13 @@
 //! | `objects` | The fields of objects that are kept |
 //! | `roles`, `endpoints` | From an object to its targets |
 //! | `groups` | The watches that a role needs, and the groups that must be rebuilt after a change |
+//! | `node_addresses` | The nodes that may be sent the token of a source |
 
 mod connection;
 mod endpoints;
 mod error;
 mod groups;
+pub(crate) mod node_addresses;
 mod objects;
 mod registry;
 mod roles;

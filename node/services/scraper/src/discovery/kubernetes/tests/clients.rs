@@ -119,6 +119,7 @@ fn sources(api: Option<KubernetesApi>) -> Arc<Sources> {
         scrape_token_file: None,
         ca_file: None,
         token_recipients: Vec::new(),
+        token_node_ports: Vec::new(),
         api_server_name: String::new(),
         omits_token_over_http: false,
         monitors: Vec::new(),
