@@ -39,6 +39,6 @@ pub use lookups::Lookups;
 pub use oauth2::{NoToken, TokenReply, Tokens};
 pub use policy::{Denial, Policy, SourceRule};
 pub use pools::{PoolKey, Pools};
-pub use redirect::{RedirectError, Redirects, basic_from_url, parse_url};
+pub use redirect::{RedirectError, Redirects, basic_from_url, origin_of, parse_url};
 pub use tls::Handshake;
 pub use unix::get_from_socket;

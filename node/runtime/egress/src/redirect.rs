@@ -98,6 +98,12 @@ pub fn parse_url(text: &str) -> Option<Url> {
     Url::parse(text).ok().filter(is_http)
 }
 
+/// Returns the scheme, host and port of a URL, or nothing if it is invalid. Every other part can hold a secret.
+#[must_use]
+pub fn origin_of(url: &str) -> String {
+    parse_url(url).map(|url| url.origin().ascii_serialization()).unwrap_or_default()
+}
+
 fn is_http(url: &Url) -> bool {
     matches!(url.scheme(), "http" | "https") && url.has_host()
 }

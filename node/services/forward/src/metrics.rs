@@ -33,6 +33,7 @@ pub(crate) struct Metrics(Vec<Label>);
 
 impl Metrics {
     pub(crate) fn new(workspace: &str, name: &str, url: &str) -> Self {
+        let url = &egress::origin_of(url);
         Self([("workspace", workspace), ("remote_name", name), ("url", url)].map(|(key, value)| Label::new(key, value.to_owned())).into())
     }
 

@@ -114,7 +114,7 @@ pub(crate) fn count_notifications(workspace: &str, alertmanager: Option<&str>, a
 
 pub(crate) fn notification_labels(workspace: &str, alertmanager: Option<&str>) -> Vec<Label> {
     alertmanager
-        .map(|url| Label::new("alertmanager", url.to_owned()))
+        .map(|url| Label::new("alertmanager", egress::origin_of(url) + "/api/v2/alerts"))
         .into_iter()
         .chain([Label::new("workspace", workspace.to_owned())])
         .collect()
