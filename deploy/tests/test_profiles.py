@@ -13,7 +13,7 @@ from harness import TOOLS, Cluster, query, request, run, wait_for
 class Profiles(unittest.TestCase):
     @classmethod
     def setUpClass(cls) -> None:
-        cls.cluster = cls.enterClassContext(Cluster(nodes=2))
+        cls.cluster = cls.enterClassContext(Cluster(nodes=3))
         for url in cls.cluster.urls:
             wait_for("the workspace", lambda url=url: query(url, "vector(1)"))
         if "without profilers" in request(f"{cls.cluster.urls[0]}/debug/pprof/heap")[1]:

@@ -11,10 +11,10 @@ use std::sync::mpsc;
 
 #[test]
 fn a_bundle_has_every_node_and_no_secret_or_names_what_it_lacks() {
-    let machines = Machines::new("bundle", 2);
+    let machines = Machines::new("bundle", 3);
     let mut nodes = machines.start(&["--tracing.headers=authorization=hidden-marker"]);
     let url = nodes[0].url.clone();
-    eventually("both nodes are listed", || ctl(&url, &["nodes"]).ok().filter(|listed| listed[1].is_object()));
+    eventually("all nodes are listed", || ctl(&url, &["nodes"]).ok().filter(|listed| listed[2].is_object()));
     let dir = tempfile::tempdir().unwrap();
     let bundle = |name: &str| ctl_text(&url, &["debug", "bundle", "--seconds=0", &format!("--output={}/{name}", dir.path().display())]);
     let content = |name: &str| run(Command::new("tar").arg("-xzOf").arg(dir.path().join(name))).unwrap();

@@ -38,10 +38,10 @@ async fn c16_a_small_container_on_a_host_with_192_cores_has_few_threads_and_no_h
 fn c16_the_nodes_of_a_local_cluster_share_the_memory_unless_a_budget_needs_more() {
     let machine_bytes = base::config::Machine::read().memory_bytes;
     let large = format!("--storage.memory={}", machine_bytes / 3);
-    for (flags, node_bytes) in [(&[][..], machine_bytes / 2), (&["--query.memory=64MiB"], machine_bytes / 2), (&[&large], machine_bytes)] {
+    for (flags, node_bytes) in [(&[][..], machine_bytes / 3), (&["--query.memory=64MiB"], machine_bytes / 3), (&[&large], machine_bytes)] {
         let dir = tempfile::tempdir().unwrap();
-        let up = Up::ready(2, &dir, flags);
-        for port in [up.port, up.port + 2] {
+        let up = Up::ready(3, &dir, flags);
+        for port in [up.port, up.port + 2, up.port + 4] {
             assert_eq!(metric_at(port, "flotilla_memory_limit_bytes"), Some(node_bytes), "{flags:?}");
         }
     }

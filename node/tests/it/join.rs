@@ -1,6 +1,6 @@
 //! Which cluster an empty node joins, and under which ID.
 
-use crate::support::{Joined, PATIENCE, Up, ctl, eventually, free_ports, get, id_of, wait_placed};
+use crate::support::{Joined, Machines, PATIENCE, Up, ctl, eventually, free_ports, get, id_of, wait_placed};
 use cluster::peers::{Peers, header, request};
 use meta::command::{decode, encode};
 use meta::state::StoreReport;
@@ -87,4 +87,12 @@ fn c12_initial_nodes_that_all_lost_their_disks_do_not_bootstrap_a_second_cluster
     up.kill_and(1, || std::fs::remove_dir_all(up.data.join("node-1")).unwrap());
     up.wait_back(1..=1);
     assert_eq!(cluster_id(url), before);
+}
+
+#[test]
+fn c12_two_initial_nodes_refuse_to_bootstrap() {
+    for node in &Machines::new("pair", 2).spawn_all(&[]) {
+        let is_refusal = |(status, text): &(u16, String)| *status == 503 && text.contains("refusing to bootstrap with two nodes");
+        eventually("the refusal", || get(node.port, "/-/ready").filter(is_refusal));
+    }
 }

@@ -63,7 +63,7 @@ async fn a_store_and_key_providers_are_reached_through_the_proxy_and_nodes_and_l
         let reached = Reached::default();
         let mut flags: Vec<String> = services.iter().map(|flag| if is_hidden { hidden(flag) } else { flag.clone() }).collect();
         flags.extend([key_flag(&dir), proxy("p%40ss:word", &reached).await]);
-        let (_up, caller) = start(2, &dir, &flags);
+        let (_up, caller) = start(3, &dir, &flags);
         for arn in [AWS_KEY, VAULT_KEY] {
             let (status, answer) = create(&caller, Some(arn)).await;
             assert!(status.is_success(), "{answer}");

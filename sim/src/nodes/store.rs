@@ -226,7 +226,8 @@ pub(super) fn initial_nodes(stores: impl Iterator<Item = StoreId>) -> String {
 /// Returns the flags that a plan gives to every node.
 pub(super) fn flags(directory: &Path, plan: &Plan) -> Vec<String> {
     let flags = [
-        initial_nodes((1..=plan.stores).map(StoreId)),
+        // Two nodes do not bootstrap, so the second joins.
+        initial_nodes((1..=if plan.stores == 2 { 1 } else { plan.stores }).map(StoreId)),
         format!("--cluster.hibernate-after={}", if plan.hibernate_after.is_some() { "1s" } else { "0" }),
         format!("--cluster.initial-shards={}", if plan.stores >= 3 && plan.case.is_none() { 3 } else { 1 }),
         format!("--cluster.scale-lead={}ms", plan.scale_lead.as_millis()),

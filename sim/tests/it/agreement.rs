@@ -23,7 +23,8 @@ fn every_node_names_the_node_and_the_setting_that_differ_until_they_agree() {
             format!("--scrape.config-file={}", dir.path().join(name).display())
         };
         let common = config_flag("a.yml", "global: {}");
-        let [one, two] = cluster.start(&[NO_USAGE_TRACKING, "--storage.retention=1d", &common]).await;
+        let [one] = cluster.start(&[NO_USAGE_TRACKING, "--storage.retention=1d", &common]).await;
+        let two = cluster.add(one, &[]).await;
         let other_file = config_flag("b.yml", "global: {scrape_timeout: 5s}");
         let odd = cluster.add(one, &[&other_file, "--storage.retention=24h", "--query.lookback-delta=1m", "--query.timeout=1m"]).await;
 

@@ -38,6 +38,9 @@ pub enum PlanError {
     /// The nodes' configuration.
     #[error(transparent)]
     Config(#[from] ConfigError),
+    /// The nodes would not bootstrap.
+    #[error("{}", cluster::bootstrap::TWO_NODES)]
+    TwoNodes,
     /// The last node's RPC port does not exist.
     #[error("{nodes} nodes from port {http_port} need ports up to {last}, but 65535 is the last one")]
     Ports {
@@ -75,6 +78,9 @@ pub(super) fn plan(args: &UpArgs) -> Result<Vec<Node>, PlanError> {
         return Err(PlanError::Ports { nodes: args.nodes, http_port: args.http_port, last });
     }
     let nodes: Vec<(Node, Flags)> = (1..=args.nodes).map(|number| lay_out(args, number)).collect();
+    if nodes.len() == 2 && !nodes.iter().any(|(node, _)| cluster::identity::exists(&node.data)) {
+        return Err(PlanError::TwoNodes);
+    }
     let mut problems = flags_set_by_up(args);
     // The nodes differ in their data directory, which must lie apart from the cold store.
     if let Some(error) = nodes.iter().find_map(|(_, flags)| Config::load(flags, &args.file).err()) {
@@ -219,6 +225,16 @@ mod tests {
         assert_eq!(flags.get(&settings::CLUSTER_BOOTSTRAP), Some("true"));
         assert_eq!(flags.get(&settings::CLUSTER_INITIAL_NODES), Some("127.0.0.1:9481"));
         assert_eq!(nodes[0].data, PathBuf::from("data/node-1"));
+    }
+
+    #[test]
+    fn two_nodes_run_only_on_an_existing_cluster() {
+        let dir = tempfile::tempdir().unwrap();
+        let args = up(&["--nodes=2", &format!("--data={}", dir.path().display())]);
+        assert!(matches!(plan(&args), Err(PlanError::TwoNodes)));
+        std::fs::create_dir(dir.path().join("node-1")).unwrap();
+        std::fs::write(dir.path().join("node-1/identity.json"), "").unwrap();
+        assert_eq!(plan(&args).unwrap().len(), 2);
     }
 
     #[test]

@@ -23,6 +23,10 @@ const LISTEN_FOR: Duration = crate::watch::PING.saturating_mul(2);
 const CALLERS_MAX: usize = 16;
 const ADDRESS_BYTES_MAX: usize = 300;
 
+/// Why two nodes do not bootstrap a cluster.
+pub const TWO_NODES: &str = "refusing to bootstrap with two nodes: they would keep one copy of the data, and stop when either fails; start \
+                             with three nodes, or with one and add two later";
+
 /// The RPC addresses of the nodes that have pinged this one while it is empty.
 #[derive(Debug, Default)]
 pub struct Callers(parking_lot::Mutex<BTreeSet<String>>);
@@ -68,6 +72,8 @@ pub enum Decision {
     },
     /// The cluster exists without this disk: ask it for a new store id.
     Join,
+    /// Two empty nodes would bootstrap. Ask again later, because a node that joined after them may still hold their cluster.
+    RefuseTwo,
     /// Ask again later.
     Wait {
         /// Who has not answered, or what does not fit.
@@ -103,6 +109,10 @@ pub fn decide(own_address: &str, own_incarnation: &str, initial_nodes: &[String]
                 format!("{address} has other initial nodes: {} instead of {}", answer.initial_nodes.join(","), initial_nodes.join(","));
             return Decision::Wait { reason };
         }
+    }
+    // If the other has bootstrapped, with a release that allowed it, the cluster exists and needs this node.
+    if initial_nodes.len() == 2 && !answers.values().flatten().any(|answer| answer.initialised) {
+        return Decision::RefuseTwo;
     }
     let founders = answers.iter().filter_map(|(address, answer)| Some((address.clone(), answer.as_ref()?.incarnation.clone()))).collect();
     Decision::Found { store_id: place as u64 + 1, founders }
@@ -199,7 +209,11 @@ pub async fn find_place(
         foreign.iter().for_each(|reason| log_refusal(&mut logged, reason));
         replies.retain(|(address, _)| answers.get(address).is_some_and(Option::is_some));
         match decide(&own, &identity.incarnation, &nodes, &answers) {
-            Decision::Found { .. } if !has_listened => {}
+            Decision::Found { .. } | Decision::RefuseTwo if !has_listened => {}
+            Decision::RefuseTwo => {
+                log_refusal(&mut logged, TWO_NODES);
+                tell(TWO_NODES);
+            }
             Decision::Found { store_id, founders } => {
                 floor::running_level(peers, &replies).await?;
                 return Ok(Membership { store_id, cluster_id: None, founders, peers: BTreeSet::new() });
@@ -416,6 +430,20 @@ mod tests {
         assert_eq!(decided(round([member("prod"), empty("ib"), member("staging")])), (true, Decision::Join));
         let counts_us = named("prod", founder("ia", ["ia", "ib", "ic"]));
         assert!(matches!(decided(round([counts_us, empty("ib"), empty("ic")])), (false, Decision::Found { .. })));
+    }
+
+    #[test]
+    fn c12_two_empty_nodes_do_not_bootstrap_but_one_of_two_joins_or_completes_a_bootstrap() {
+        let decided = |other: Option<Answer>| {
+            let mut answers = round([other, empty("ib"), None]);
+            answers.remove("c");
+            answers.values_mut().flatten().for_each(|answer| answer.initial_nodes.truncate(2));
+            decide("b", "ib", &nodes()[..2], &answers)
+        };
+        assert_eq!(decided(empty("ia")), Decision::RefuseTwo);
+        assert!(matches!(decided(None), Decision::Wait { .. }));
+        assert_eq!(decided(founder("ia", ["ia", "lost", ""])), Decision::Join);
+        assert!(matches!(decided(founder("ia", ["ia", "ib", ""])), Decision::Found { store_id: 2, .. }));
     }
 
     #[test]
