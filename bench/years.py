@@ -57,6 +57,7 @@ FLAGS = (
     "--self-metrics.interval=2s",
     "--backup.interval=1d",
     "--backup.keep=3",
+    "--backup.keep-deleted=0s",
     "--egress.allow=127.0.0.1/32",
 )
 RULES = """groups:

@@ -39,9 +39,9 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use storage::keys;
 use storage::keys::{KeysError, NodeKeys};
 use storage::shard::keeper;
-use storage::{conditions, keys};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -147,19 +147,19 @@ fn run_until_signal(config: Config, stop_on: StopOn, sampler: Option<Box<dyn Sam
     Box::pin(async move {
         let io_error = |what| move |source| AppError::Io { what, source };
         let mut signals = StopSignals::listen(stop_on).map_err(io_error("signal handlers"))?;
-        let hangups = signals.reload_on_hangup(&config).map_err(io_error("signal handlers"))?;
+        let hangups = signals.reload_on_hangup().map_err(io_error("signal handlers"))?;
         let exposition = metrics::install();
         let exporter = SpanExporter::new(&config).map_err(AppError::SpanExporter)?;
         tracing::info!(version = env!("CARGO_PKG_VERSION"), data = %config.node.data.display(), "starting Flotilla");
         replacement::trial::prepare_directory(&config)?;
         connections::raise_descriptor_limit();
-        conditions::log_at_start(&config);
         // Before anything is written: a wrong key or an older node leaves the directory as it is.
         NodeKeys::check(&config.node.data, config.storage.encryption_key_file.as_deref())?;
         let tls = Tls::open(&config)?;
         floor::check_start(&config, &Peers::dialling(dialer(&System, &tls))).await?;
         let prepared = pid_file::write(&config.node.data).and_then(|()| replacement::size_limit::mark_directory(&config));
         prepared.map_err(|source| AppError::DataDirectory { path: config.node.data.clone(), source })?;
+        base::file_modes::close_existing(&config);
         let _certificates = AbortOnDropHandle::new(tokio::spawn(essential("certificates", tls.clone().watch(hangups.clone()))));
         let Door { shared, http, http_stop } = open_door(&config, &System, &tls).await?;
         let started = tokio::select! {
@@ -175,7 +175,7 @@ fn run_until_signal(config: Config, stop_on: StopOn, sampler: Option<Box<dyn Sam
         if let Some(exporter) = exporter {
             started.node.cluster().tasks().spawn("span export", exporter.run(Arc::clone(started.node.cluster().tracer())));
         }
-        if started.node.cluster().config().reloads_on_sighup() {
+        if started.node.cluster().config().scrape.has_files() {
             let reloads = scraper::file::reload_on(Arc::clone(started.node.scraper()), hangups);
             started.node.cluster().tasks().spawn("reloads on SIGHUP", reloads);
         }

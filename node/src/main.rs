@@ -40,6 +40,7 @@ mod sampler {
 const EXIT_USAGE: u8 = 2;
 
 fn main() -> ExitCode {
+    base::file_modes::create_for_owner_only();
     match cli::help::parse().command {
         Command::Serve(args) => serve(&args, None, Vec::new()),
         Command::Prometheus(args) => match prometheus::translate(&args, |name| std::env::var_os(name).is_some()) {

@@ -2,8 +2,10 @@
 
 use crate::ApiHandle;
 use crate::http::respond;
+use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
+use cluster::exposition::Detail;
 use cluster::health::{LocalReplicas, NotReady, ShardProgress};
 use meta::state::ReplicaRole;
 use model::{ShardId, WorkspaceId};
@@ -103,8 +105,9 @@ impl LocalReplicas for ApiHandle {
 
 /// The process's metrics in the text format.
 #[must_use]
-pub fn metrics(node: &ApiHandle) -> Response {
-    let text = ingest::self_metrics::text(node.cluster()).unwrap_or_default() + &crate::replacement::gauges::text(node);
+pub fn metrics(node: &ApiHandle, head: &Parts) -> Response {
+    let detail = if node.gate().shows_workspaces_in_metrics(node, head) { Detail::Workspaces } else { Detail::Summed };
+    let text = ingest::self_metrics::text(node.cluster(), detail).unwrap_or_default() + &crate::replacement::gauges::text(node, detail);
     let mut response = respond::text(StatusCode::OK, text);
     response.headers_mut().insert(axum::http::header::CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
     response

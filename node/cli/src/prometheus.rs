@@ -260,7 +260,7 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
     let (features, unknown): (Vec<&str>, Vec<&str>) =
         sorted.features.iter().map(String::as_str).partition(|name| QueryFeatures::parse(name).is_ok());
     let external_url = sorted.value("web.external-url").filter(|url| url.contains("://") && trial.is_none());
-    let settings: [(&Setting, Option<String>); 13] = [
+    let settings: [(&Setting, Option<String>); 14] = [
         (&s::COMPAT_PROMETHEUS, Some("true".to_owned())),
         (&s::SCRAPE_CONFIG_FILE, Some(config_file.display().to_string())),
         (&s::NODE_DATA, Some(tsdb_path.join(DATA).display().to_string())),
@@ -271,6 +271,7 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
         // The import runs as root.
         (&s::AUTH_ROOT_MAY_WRITE, has_auth.then(|| "true".to_owned())),
         (&s::WEB_LISTEN_ADDRESS, Some(":9090".to_owned())),
+        (&s::WEB_CORS_ORIGIN, Some(base::config::CorsOrigin::READ_ONLY.to_owned())),
         (&s::WEB_EXTERNAL_URL, external_url.map(str::to_owned)),
         (&s::WEB_ENABLE_ADMIN_API, has_admin_api.then(|| "true".to_owned())),
         (&s::STORAGE_RETENTION, initial_ms.map(model::time::format_duration)),

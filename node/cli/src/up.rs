@@ -31,7 +31,6 @@ use crate::args::UpArgs;
 use crate::ctl::{CertsError, CtlError};
 use crate::probe::Target;
 use base::client::ClientError;
-use base::config::Config;
 use base::signals::{StopOn, StopSignals};
 use load::Uploads;
 use node::{Stopped, supervise};
@@ -95,7 +94,7 @@ pub fn run(args: &UpArgs) -> Result<ExitCode, UpError> {
     sources::define_local(&plan::data_of(args), &config, &mut nodes)?;
     let program = std::env::current_exe()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    Ok(runtime.block_on(supervise_all(nodes, program, uploads, &config))?)
+    Ok(runtime.block_on(supervise_all(nodes, program, uploads))?)
 }
 
 /// Writes the warnings of `--config.check` to standard error.
@@ -105,9 +104,9 @@ pub fn print_warnings(warnings: &[scraper::definitions::Problem]) {
     }
 }
 
-async fn supervise_all(nodes: Vec<Node>, program: PathBuf, uploads: Uploads, config: &Config) -> std::io::Result<ExitCode> {
+async fn supervise_all(nodes: Vec<Node>, program: PathBuf, uploads: Uploads) -> std::io::Result<ExitCode> {
     let mut signals = StopSignals::listen(StopOn::InterruptOrTerminate)?;
-    let hangups = signals.reload_on_hangup(config)?;
+    let hangups = signals.reload_on_hangup()?;
     let (stop, told) = watch::channel(false);
     let (ready_nodes, mut all_ready) = watch::channel(0);
     let program = Arc::new(program);

@@ -217,7 +217,7 @@ check_signatures()
 check_label_policy()
 check_rules_and_pairs()
 assert stored('{__name__=~"denied|wider"}') == []
-metrics = http.get(f"{URL}/metrics").text
+metrics = http.get(f"{URL}/metrics", headers=basic(root_key())).text
 assert 'flotilla_discarded_samples_total{workspace="default",reason="otlp_delta_temporality"} 6\n' in metrics
 assert 'flotilla_discarded_samples_total{workspace="default",reason="relabel"} 6\n' in metrics
 assert 'flotilla_ha_deduplicated_samples_total{workspace="default"} 3\n' in metrics

@@ -1,6 +1,6 @@
-//! What web pages of other origins can do to a node, and what a node exposes to the network.
+//! What web pages of other origins can do to a node.
 
-use crate::support::{AS_ROOT, AUTH, Caller, Single, ctl_text, methods, path_of};
+use crate::support::{AUTH, Caller, Node, Server, Single, flotilla, free_ports, methods, path_of};
 use api::routes;
 use reqwest::{Method, Response, StatusCode};
 use serde_json::Value;
@@ -27,7 +27,7 @@ const READ_API: &[&str] = &[
     "cardinality/active_series",
 ];
 
-async fn ask(node: &Single, method: Method, path: &str, headers: &[(&str, &str)], body: &str) -> Response {
+async fn ask(node: &Node, method: Method, path: &str, headers: &[(&str, &str)], body: &str) -> Response {
     let request = Caller::unpooled(&node.url).request(0, method, path).body(body.to_owned());
     headers.iter().fold(request, |request, (name, value)| request.header(*name, *value)).send().await.unwrap()
 }
@@ -43,8 +43,8 @@ async fn create_user(node: &Single, name: &str, headers: &[(&str, &str)]) -> Res
 }
 
 #[tokio::test]
-async fn by_default_other_origins_reach_the_read_api_and_change_nothing() {
-    let node = Single::start(&[]);
+async fn with_read_only_other_origins_reach_the_read_api_and_change_nothing() {
+    let node = Single::start(&["--web.cors.origin=read-only"]);
     for route in routes::all() {
         let is_read = route.path.split_once("/api/v1/").is_some_and(|(_, rest)| READ_API.contains(&rest));
         // Mimir's path of the Alertmanager configuration, which has secrets.
@@ -107,13 +107,42 @@ async fn without_access_control_a_browser_may_use_only_known_host_names() {
     }
 }
 
-#[test]
-fn an_rpc_port_that_bypasses_access_control_is_reported_in_the_log_and_the_status() {
-    for (host, flags, is_reported) in [("0.0.0.0", &AUTH[..], true), ("127.0.0.1", &AUTH, false), ("0.0.0.0", &["--auth=off"], false)] {
-        let node = Single::start_with("true", host, flags);
-        let status = ctl_text(&node.url, &[AS_ROOT, "status"]).unwrap();
-        assert_eq!(status.contains("\nWARNING: node only: the RPC port accepts connections without TLS"), is_reported, "{status}");
-        assert_eq!(node.log().contains("bypasses access control"), is_reported, "{}", node.log());
+#[tokio::test]
+async fn by_default_pages_read_only_with_credentials() {
+    for (flags, expected) in [(&[][..], None), (&AUTH, Some("*"))] {
+        let node = Single::start(flags);
+        for method in [Method::GET, Method::POST, Method::OPTIONS] {
+            let response = ask(&node, method.clone(), "/api/v1/query?query=1", &[OTHER_PAGE], "").await;
+            assert_eq!(allowed_origin(&response), expected, "{method} {flags:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn on_a_wildcard_address_a_page_cannot_use_a_foreign_name_except_to_read_in_the_place_of_prometheus() {
+    let host_name = base::config::Machine::read().host_name;
+    for (command, foreign_read) in [("serve", StatusCode::FORBIDDEN), ("prometheus", StatusCode::OK)] {
+        let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(2));
+        std::fs::write(dir.path().join("prometheus.yml"), "global: {}").unwrap();
+        let addresses = [format!("--web.listen-address=0.0.0.0:{port}"), format!("--rpc.listen-address=127.0.0.1:{}", port + 1)];
+        let mut process = flotilla();
+        process.current_dir(&dir).args([command, "--bootstrap", "--auth=off", "--node-name=own"]).args(addresses);
+        let node = Node::serving(Server::spawn(&mut process), port);
+        let from_page = async |method: Method, path: &str, host: &str| {
+            ask(&node, method, path, &[("host", host), ("origin", &format!("http://{host}"))], "").await
+        };
+        Caller::unpooled(&node.url).succeed(Method::PUT, "/cluster/workspaces/kept", "").await;
+        let refused = from_page(Method::DELETE, "/workspaces/kept", "rebound.example").await;
+        assert!(refused.text().await.unwrap().contains("--web.allowed-hosts"), "{command}");
+        for method in [Method::GET, Method::POST] {
+            let read = from_page(method, "/api/v1/query?query=1", "rebound.example").await;
+            assert_eq!((read.status(), allowed_origin(&read).is_some()), (foreign_read, foreign_read.is_success()), "{command}");
+        }
+        for own in ["own:80", &host_name, "192.0.2.1"] {
+            assert_eq!(from_page(Method::GET, "/workspaces/kept", own).await.status(), StatusCode::OK, "{command} {own}");
+        }
+        let program = ask(&node, Method::DELETE, "/workspaces/kept", &[("host", "proxy.example")], "").await;
+        assert!(program.status().is_success(), "{command}");
     }
 }
 

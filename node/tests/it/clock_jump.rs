@@ -36,6 +36,7 @@ impl ShiftedCluster {
             "--limits.late-window=4d",
             "--backup.interval=1s",
             "--backup.keep=1",
+            "--backup.keep-deleted=0s",
             &rules,
             &backups,
         ];

@@ -91,6 +91,7 @@ mod secrets;
 mod senders;
 mod service_proxy;
 mod shipped;
+mod side_doors;
 mod sign_in;
 mod signed_bodies;
 mod status;

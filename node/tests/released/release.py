@@ -88,7 +88,8 @@ class Cluster:
         for number in numbers:
             rpc = f"127.0.0.1:{self.port(number) + 1}"
             command = [binary, "serve", f"--data={self.data(number)}", f"--node-name=node-{number}"]
-            command += [f"--web.listen-address=127.0.0.1:{self.port(number)}", f"--rpc.listen-address={rpc}", f"--rpc.advertise-address={rpc}"]
+            command += [f"--web.listen-address=127.0.0.1:{self.port(number)}", f"--rpc.advertise-address={rpc}"]
+            command += [f"--rpc.listen-address={self.recorded.get('rpc_host', '127.0.0.1')}:{self.port(number) + 1}"]
             command += ["--initial-nodes=" + ",".join(f"127.0.0.1:{self.port(other) + 1}" for other in initial)]
             command += ["--bootstrap"] if len(initial) == 1 else []
             # Without a schedule, the backup of the release stays the newest.

@@ -6,8 +6,9 @@ use serde_json::{Value, json};
 use sim::scenario::{self, Node};
 use std::time::Duration;
 
-const FLAGS: [&str; 6] = [
+const FLAGS: [&str; 7] = [
     "--auth=true",
+    "--rpc.trusted-network=true",
     "--root-access-key=root-key",
     "--root-secret-key=root-secret",
     "--auth.max-staleness=10s",

@@ -16,11 +16,13 @@ use auth::audit::{Judgement, Who};
 use auth::directory::SealedSecret;
 use auth::id::Id;
 use auth::policy::{Environment, PolicyDocument, PolicyKind};
+use auth::principal::Identity;
 use auth::session::SessionKeys;
 use auth::sigv4::{PathForm, Service, Settings, Verifier};
 use auth::{Action, AuthError, Credentials, Home, Payload, Principal, Root, Secret, View};
 use axum::body::{Body, HttpBody};
 use axum::http::Request;
+use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
 use base::config::{AuthConfig, Config};
 use base::scope::Scope;
@@ -170,6 +172,20 @@ impl Gate {
     /// Whether users other than root can read now.
     pub(crate) fn admits_reads(&self, node: &ApiHandle) -> bool {
         !self.is_on || self.freshness.admits_reads(node)
+    }
+
+    /// Whether a request to `/metrics` may see each workspace. No request is refused or delayed, because monitoring must outlast an outage.
+    pub(crate) fn shows_workspaces_in_metrics(&self, node: &ApiHandle, head: &Parts) -> bool {
+        let header = head.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.split_once(' '));
+        let bearer = header.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map(|(_, token)| Secret::from(token.trim()));
+        let token = node.cluster().config().auth.metrics_token.as_ref().map(|token| Secret::from(token.expose()));
+        if !self.is_on || (token.is_some() && bearer == token) {
+            return true;
+        }
+        let Ok(principal) = self.identify(node, &node.cluster().meta().get(), head, b"", Service::Aps) else { return false };
+        let subject = Subject::plain(Action::ReadCluster, None, &self.home);
+        (principal.identity == Identity::Root || self.admits_reads(node))
+            && self.with_decider(node, &principal, environment(node, head), |decider| decider.decide(None, &subject).is_allowed())
     }
 
     /// Whose web identities are trusted, as far as roles do.

@@ -126,7 +126,7 @@ async fn of_this_node(node: &ApiHandle, endpoint: DebugEndpoint, duration: Durat
         DebugEndpoint::CpuProfile => profile(node, ProfileKind::Cpu(duration)).await?,
         DebugEndpoint::HeapProfile => profile(node, ProfileKind::Heap).await?,
         DebugEndpoint::NodeSettings => cluster.config().redacted.as_str().to_owned().into(),
-        DebugEndpoint::NodeMetrics => cluster.metrics_text().unwrap_or_default().into(),
+        DebugEndpoint::NodeMetrics => cluster.metrics_text(::cluster::exposition::Detail::Workspaces).unwrap_or_default().into(),
         DebugEndpoint::NodeStatus => {
             let status = json!({
                 "name": cluster.config().node.name,

@@ -2,6 +2,7 @@
 
 use crate::{ApiHandle, health};
 use base::config::Replacement;
+use cluster::exposition::{ALL_WORKSPACES, Detail};
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use storage::retention::size::StoredSize;
 
@@ -43,7 +44,7 @@ pub fn describe() {
 }
 
 /// Returns the metrics in the text format. A node of `flotilla serve` has none.
-pub(crate) fn text(node: &ApiHandle) -> String {
+pub(crate) fn text(node: &ApiHandle, detail: Detail) -> String {
     let config = node.cluster().config();
     let Some(replacement) = &config.replacement else { return String::new() };
     let workspace = &config.scrape.workspace;
@@ -55,19 +56,22 @@ pub(crate) fn text(node: &ApiHandle) -> String {
         gauge!(QUERIES_MAX).set(config.query.max_concurrency as f64);
         // While the log is replayed, the count of samples is below its last value, which would look like a reset.
         if is_ready {
-            collect_samples(node, workspace);
+            collect_samples(node, workspace, detail);
         }
         collect_retention(node, workspace, replacement);
-        rules::evaluator::gauges::collect(node.rules(), workspace);
-        scraper::metrics::pools::collect(node.scraper(), workspace);
+        // These have the names of the workspace's rule groups and jobs.
+        if detail == Detail::Workspaces {
+            rules::evaluator::gauges::collect(node.rules(), workspace);
+            scraper::metrics::pools::collect(node.scraper(), workspace);
+        }
     })
 }
 
-fn collect_samples(node: &ApiHandle, workspace: &str) {
+fn collect_samples(node: &ApiHandle, workspace: &str, detail: Detail) {
     let replicas = node.storage().shards().all();
     let shards = || replicas.iter().filter(|local| local.workspace.as_str() == workspace).map(|local| &local.shard);
     // The alerts of the Prometheus mixin match these two with metrics that have the label.
-    let labels = [("workspace", workspace.to_owned())];
+    let labels = [("workspace", if detail == Detail::Summed { ALL_WORKSPACES } else { workspace }.to_owned())];
     counter!(APPENDED, &labels).absolute(shards().map(|shard| shard.live_load().0).sum());
     gauge!(HEAD_SERIES).set(shards().map(|shard| shard.series_in_head()).sum::<u64>() as f64);
     if let Some(newest_ms) = shards().filter_map(|shard| shard.newest_sample_ms()).max() {

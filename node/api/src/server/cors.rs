@@ -1,6 +1,6 @@
 //! What web pages of other origins may do.
 //!
-//! By default any page may call the read API, and no other response is readable across origins. With `web.cors_origin` set, matching
+//! With `web.cors_origin=read-only`, any page may call the read API, and no other response is readable across origins. Otherwise matching
 //! origins may call every route and other origins none. Browsers send some requests, such as form posts, without a preflight, so
 //! response headers are not enough: a cross-origin request that can change something is rejected unless its origin is configured.
 

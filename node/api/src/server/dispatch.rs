@@ -115,7 +115,7 @@ async fn handle(
         E::Ui(endpoint) => ui::answer(node, endpoint, part("workspace"), granted, request).await.into_response(),
         E::Ready => ready(node, part("id"), request.into_parts().0).await,
         E::Healthy => health::healthy(),
-        E::Metrics => health::metrics(node),
+        E::Metrics => health::metrics(node, &request.into_parts().0),
     }
 }
 

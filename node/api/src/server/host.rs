@@ -1,6 +1,6 @@
 //! Protects a node without access control from DNS rebinding.
 //!
-//! A web page can point its own domain at 127.0.0.1, and its browser then treats the node as that page's origin. Such a request still
+//! A web page can point its own domain at a node, and its browser then treats the node as that page's origin. Such a request still
 //! has the page's domain in `Host`. Requests of programs are not checked, so agents behind a proxy may use any name.
 
 use axum::http::Request;
@@ -11,10 +11,6 @@ use std::net::IpAddr;
 
 /// Returns the host name of a browser's request if a node without access control must refuse it.
 pub(super) fn foreign_name<B>(web: &WebConfig, request: &Request<B>) -> Option<String> {
-    // The names of a node on a network address are unknown unless the operator lists them.
-    if !web.listen_address.is_loopback() && web.allowed_hosts.is_empty() {
-        return None;
-    }
     let text = |name| request.headers().get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
     // A same-origin GET has no `Origin`, and over plain HTTP no `Sec-Fetch-Site` either.
     let is_browser = text(USER_AGENT).is_some_and(|agent| agent.starts_with("Mozilla/")) && text(ACCEPT_LANGUAGE).is_some();

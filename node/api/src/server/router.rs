@@ -188,14 +188,18 @@ async fn admit(node: &Arc<ApiHandle>, route: &'static Route, path: &HashMap<Stri
     if let Some(reason) = obstacle(node, route) {
         return health::not_ready(node, &reason);
     }
+    // Prometheus answers reads under any name.
+    let reads_as_prometheus =
+        node.cluster().config().replacement.is_some() && (request.method().is_safe() || route.action.is_some_and(auth::Action::is_read));
     if !node.gate().is_on()
+        && !reads_as_prometheus
         && let Some(name) = host::foreign_name(&node.cluster().config().web, &request)
     {
         let message = format!("without access control, browsers may not use the host name {name:?}; allow it with --web.allowed-hosts");
         return Refusal::Denied(message).into_response();
     }
     if cors::is_forbidden(&node.cluster().config().web, route.endpoint, &request) {
-        let message = "cross-origin requests may only use the read API; allow the origin with --web.cors.origin";
+        let message = "pages of other origins may not send this request; allow the origin with --web.cors.origin";
         return Refusal::Denied(message.to_owned()).into_response();
     }
     if node.cluster().config().web.tls.mode == TlsMode::Optional && request.extensions().get::<OverTls>().is_none() {

@@ -127,6 +127,11 @@ fn export_blocks(reader: &Reader<'_>, days: &[TimeRange], directory: &Path) -> R
             let mut writer = BlockWriter::create(directory, &name)?.out_of_order();
             let samples = reader.read(range, |series| Ok(writer.add(&series.labels, &series.chunks)?))?;
             writer.finish()?;
+            // A day without samples has no block.
+            let block = directory.join(&name);
+            if block.exists() {
+                base::file_modes::share_as_parent(&block).map_err(io_error(&block))?;
+            }
             Ok(samples)
         };
         write().inspect_err(|_| {

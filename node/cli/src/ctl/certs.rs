@@ -187,7 +187,9 @@ pub(crate) fn ensure(dir: &Path, cluster: &str, days: u32) -> Result<Authority, 
 fn put(path: &Path, text: &str, mode: u32, force: bool) -> Result<(), CertsError> {
     let failed = |source: io::Error| CertsError::Io { path: path.to_owned(), source };
     let write = || -> io::Result<fs::File> {
-        let mut file = tempfile::Builder::new().permissions(Permissions::from_mode(mode)).tempfile_in(path.with_file_name("."))?;
+        let mut file = tempfile::NamedTempFile::new_in(path.with_file_name("."))?;
+        // The umask would close a certificate too, which is public.
+        file.as_file().set_permissions(Permissions::from_mode(mode))?;
         file.write_all(text.as_bytes())?;
         file.as_file().sync_all()?;
         Ok(if force { file.persist(path) } else { file.persist_noclobber(path) }?)

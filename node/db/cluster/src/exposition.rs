@@ -2,6 +2,8 @@
 //!
 //! The Prometheus exporter cannot remove a series, so the series that have a `workspace` label are stored here and removed with their
 //! workspace. A metric must have this label on all its series or on none.
+//!
+//! A caller that may not know the workspaces gets these series summed: see [`Detail`].
 
 use crate::ClusterHandle;
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Level, Metadata, Recorder, SharedString, Unit};
@@ -15,6 +17,20 @@ use std::time::Duration;
 const WORKSPACE_LABEL: &str = "workspace";
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The `workspace` of summed series. It is no valid ID, and rules that select `workspace!=""` keep working.
+pub const ALL_WORKSPACES: &str = "(all)";
+/// The labels that summed series keep. Their values come from the code, and not from users.
+const KEPT_IN_SUMS: [&str; 5] = ["direction", "integration", "reason", "state", "status"];
+
+/// How much the metrics tell about workspaces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Detail {
+    /// Each workspace has its own series.
+    Workspaces,
+    /// The series of all workspaces are added up. Of times and ratios, the highest counts.
+    Summed,
+}
+
 /// Records metrics and renders them in the text format. Clones share the metrics.
 #[derive(Clone, Debug)]
 pub struct Exposition(Arc<Inner>);
@@ -24,6 +40,8 @@ struct Inner {
     exporter: PrometheusRecorder,
     descriptions: RwLock<HashMap<String, SharedString>>,
     counters: WorkspaceSeries,
+    /// What removed counters add to each sum, which would otherwise fall and look like a reset. Locked before `counters`.
+    removed_counts: RwLock<HashMap<Key, u64>>,
     /// The values are the bits of floats.
     gauges: WorkspaceSeries,
 }
@@ -48,43 +66,68 @@ fn workspace_of(key: &Key) -> Option<&str> {
     key.labels().find(|label| label.key() == WORKSPACE_LABEL).map(metrics::Label::value)
 }
 
+/// Returns the summed series that a series is part of.
+fn sum_key(key: &Key) -> Key {
+    let kept = key.labels().filter(|label| KEPT_IN_SUMS.contains(&label.key())).cloned();
+    Key::from_parts(
+        key.name_shared(),
+        std::iter::once(metrics::Label::new(WORKSPACE_LABEL, ALL_WORKSPACES)).chain(kept).collect::<Vec<_>>(),
+    )
+}
+
 impl Exposition {
     /// Creates a recorder that passes the metrics of no workspace to `exporter`.
     #[must_use]
     pub fn new(exporter: PrometheusRecorder) -> Self {
         let (counters, gauges) = Default::default();
-        Self(Arc::new(Inner { exporter, descriptions: RwLock::default(), counters, gauges }))
+        Self(Arc::new(Inner { exporter, descriptions: RwLock::default(), counters, removed_counts: RwLock::default(), gauges }))
     }
 
     /// Returns all metrics in the text format.
     #[must_use]
-    pub fn render(&self) -> String {
+    pub fn render(&self, detail: Detail) -> String {
         let (formatter, metadata) = (PrometheusBuilder::new().build_recorder(), Metadata::new(module_path!(), Level::INFO, None));
         let descriptions = self.0.descriptions.read();
         let description = |key: &Key| descriptions.get(key.name()).cloned().unwrap_or_default();
-        for (key, value) in self.0.counters.snapshot() {
+        let shown = |key: Key| if detail == Detail::Summed { sum_key(&key) } else { key };
+        let counters = {
+            let removed = self.0.removed_counts.read();
+            let mut counters = self.0.counters.snapshot();
+            counters.extend(removed.iter().filter(|_| detail == Detail::Summed).map(|(key, count)| (key.clone(), *count)));
+            counters
+        };
+        for (key, value) in counters {
             formatter.describe_counter(key.name_shared(), None, description(&key));
-            formatter.register_counter(&key, &metadata).absolute(value);
+            formatter.register_counter(&shown(key), &metadata).increment(value);
         }
+        let mut gauges = HashMap::<Key, f64>::new();
         for (key, bits) in self.0.gauges.snapshot() {
+            let (value, is_additive) = (f64::from_bits(bits), !key.name().ends_with("_seconds") && !key.name().ends_with("_ratio"));
+            gauges.entry(shown(key)).and_modify(|all| *all = if is_additive { *all + value } else { all.max(value) }).or_insert(value);
+        }
+        for (key, value) in gauges {
             formatter.describe_gauge(key.name_shared(), None, description(&key));
-            formatter.register_gauge(&key, &metadata).set(f64::from_bits(bits));
+            formatter.register_gauge(&key, &metadata).set(value);
         }
         self.0.exporter.handle().render() + &formatter.handle().render()
     }
 
     /// Removes the series of a workspace that have all of these labels.
     pub fn remove(&self, labels: &[metrics::Label]) {
-        for series in [&self.0.counters, &self.0.gauges] {
-            series.0.write().retain(|key, _| !labels.iter().all(|label| key.labels().any(|own| own == label)));
+        self.remove_if(|key| labels.iter().all(|label| key.labels().any(|own| own == label)));
+    }
+
+    fn remove_if(&self, is_removed: impl Fn(&Key) -> bool) {
+        self.0.gauges.0.write().retain(|key, _| !is_removed(key));
+        let mut removed = self.0.removed_counts.write();
+        for (key, count) in self.0.counters.0.write().extract_if(|key, _| is_removed(key)) {
+            *removed.entry(sum_key(&key)).or_default() += count.load(Ordering::Relaxed);
         }
     }
 
     /// Removes the series of workspaces that do not exist, and adds the recorded observations of histograms to their buckets.
     fn upkeep(&self, exists: impl Fn(&str) -> bool) {
-        for series in [&self.0.counters, &self.0.gauges] {
-            series.0.write().retain(|key, _| workspace_of(key).is_some_and(&exists));
-        }
+        self.remove_if(|key| !workspace_of(key).is_some_and(&exists));
         self.0.exporter.handle().run_upkeep();
     }
 }
@@ -156,6 +199,28 @@ mod tests {
     }
 
     #[test]
+    fn sums_name_nothing_of_a_workspace_and_counters_do_not_fall_when_one_is_deleted() {
+        let exposition = Exposition::new(PrometheusBuilder::new().build_recorder());
+        with_local_recorder(&exposition, || {
+            for (name, value) in [("private-a", 2_u32), ("private-b", 5)] {
+                counter!("dropped_total", "workspace" => name, "remote_name" => name, "reason" => "age").increment(value.into());
+                for metric in ["series", "lag_seconds", "used_ratio"] {
+                    gauge!(metric, "workspace" => name).set(value);
+                }
+            }
+        });
+        for (series, highest) in [(7, 5), (2, 2)] {
+            let text = exposition.render(Detail::Summed).replace("workspace=\"(all)\"", "");
+            let mut lines: Vec<&str> = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
+            lines.sort_unstable();
+            let expected =
+                format!("dropped_total{{,reason=\"age\"}} 7;lag_seconds{{}} {highest};series{{}} {series};used_ratio{{}} {highest}");
+            assert_eq!(lines.join(";"), expected);
+            exposition.upkeep(|id| id == "private-a");
+        }
+    }
+
+    #[test]
     fn the_series_of_a_deleted_workspace_are_removed_and_the_others_keep_their_values() {
         let exposition = Exposition::new(PrometheusBuilder::new().build_recorder());
         with_local_recorder(&exposition, || {
@@ -166,9 +231,9 @@ mod tests {
                 gauge!("series", "state" => "active", "workspace" => workspace).set(0.5);
             }
         });
-        assert!(exposition.render().contains("samples_total{workspace=\"deleted\"} 2\n"));
+        assert!(exposition.render(Detail::Workspaces).contains("samples_total{workspace=\"deleted\"} 2\n"));
         exposition.upkeep(|id| id == "kept");
-        let text = exposition.render();
+        let text = exposition.render(Detail::Workspaces);
         let samples = "# HELP samples_total Samples.\n# TYPE samples_total counter\nsamples_total{workspace=\"kept\"} 4\n";
         for expected in [samples, "series{state=\"active\",workspace=\"kept\"} 0.5\n", "requests_total 1\n"] {
             assert!(text.contains(expected), "{text}");

@@ -312,12 +312,12 @@ impl ClusterHandle {
 
     /// The process's metrics in the text format; none if another recorder takes them.
     #[must_use]
-    pub fn metrics_text(&self) -> Option<String> {
+    pub fn metrics_text(&self, detail: crate::exposition::Detail) -> Option<String> {
         crate::metrics::set_halted_replicas(self.groups.halted().len());
         crate::monitor::publish_metrics(self);
         self.publish_traffic();
         let groups: Vec<_> = self.groups.list().iter().map(raft::Group::status).collect();
-        let recorded = self.exposition.as_ref()?.render();
+        let recorded = self.exposition.as_ref()?.render(detail);
         Some(recorded + &crate::exposition::of_process() + &raft::metrics::exposition(&groups) + &agreement::exposition(self))
     }
 

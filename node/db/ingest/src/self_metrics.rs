@@ -7,6 +7,7 @@ use crate::write::{OwnSample, Source};
 use base::scope::Scope;
 use base::task;
 use cluster::ClusterHandle;
+use cluster::exposition::Detail;
 use cluster::view::Workspace;
 use exchange::text::{Entry, Format, Parser};
 use futures::future::BoxFuture;
@@ -22,9 +23,9 @@ const FOUNDING: Duration = Duration::from_millis(500);
 
 /// Returns the body of `/metrics`; none if another recorder takes the metrics.
 #[must_use]
-pub fn text(node: &ClusterHandle) -> Option<String> {
-    let mut text = node.metrics_text()?;
-    health::append(&mut text, node);
+pub fn text(node: &ClusterHandle, detail: Detail) -> Option<String> {
+    let mut text = node.metrics_text(detail)?;
+    health::append(&mut text, node, detail);
     Some(text)
 }
 
@@ -55,8 +56,11 @@ pub fn run(node: Arc<IngestHandle>, interval: Duration) -> BoxFuture<'static, ()
 /// Records the current metrics as the last scrape. Returns them with a stale marker for each series that has ended.
 fn collect(node: &IngestHandle, now_ms: Timestamp) -> Vec<OwnSample> {
     // As if somebody had scraped this node.
-    let mut own =
-        read_exposition(&format!("up 1\n{}", text(node.cluster()).unwrap_or_default()), &node.cluster().config().node.name, now_ms);
+    let mut own = read_exposition(
+        &format!("up 1\n{}", text(node.cluster(), Detail::Workspaces).unwrap_or_default()),
+        &node.cluster().config().node.name,
+        now_ms,
+    );
     let before = node.replace_scrape(own.as_slice().into());
     own.extend(stale_markers(&before, &own, now_ms));
     own

@@ -1,20 +1,20 @@
 //! Problems that nodes report to each other in ping replies, and the warnings that the cluster status shows for them.
 
 use crate::{StorageHandle, cold};
-use base::config::{Config, TlsMode};
 use cluster::egress::EgressFault;
 use meta::MetaState;
 use meta::state::StoreRecord;
 use proto::node::{Conditions, Health};
 
-const UNPROTECTED_RPC: &str =
-    "the RPC port accepts connections without TLS on a non-loopback address, which bypasses access control; set --rpc.tls=required";
+/// Only nodes of version 0.5.0 report this. Later ones refuse to start.
+const UNPROTECTED_RPC: &str = "the RPC port accepts connections without TLS on a non-loopback address, which bypasses access control; \
+                               set --rpc.tls=required, or add --rpc.trusted-network when you upgrade the node";
 
 /// Returns this node's conditions; `None` if it has nothing to report.
 #[must_use]
 pub fn own(node: &StorageHandle) -> Option<Conditions> {
     let conditions = Conditions {
-        is_rpc_unprotected: is_rpc_unprotected(node.cluster().config()),
+        is_rpc_unprotected: false,
         health: Some(node.cluster().findings()).filter(|health| *health != Health::default()),
         cold: cold::health::own(node),
         lacks_route_to_targets: node.cluster().has_egress_fault(EgressFault::Targets),
@@ -27,13 +27,6 @@ pub fn own(node: &StorageHandle) -> Option<Conditions> {
         is_waiting_to_stop: node.cluster().is_waiting_to_stop(),
     };
     Some(conditions).filter(|conditions| *conditions != Conditions::default())
-}
-
-/// Logs the warnings that follow from the configuration alone.
-pub fn log_at_start(config: &Config) {
-    if is_rpc_unprotected(config) {
-        tracing::warn!(address = %config.rpc.listen_address, "{UNPROTECTED_RPC}");
-    }
 }
 
 /// Returns one line for each condition of each node of the cluster. The last report of a store that `is_gone` is ignored.
@@ -57,8 +50,4 @@ pub fn warnings(node: &StorageHandle, meta: &MetaState, is_gone: &dyn Fn(&StoreR
         }
     }
     lines
-}
-
-fn is_rpc_unprotected(config: &Config) -> bool {
-    config.auth.is_on && config.rpc.tls.mode != TlsMode::Required && !config.rpc.listen_address.is_loopback()
 }

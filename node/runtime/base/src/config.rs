@@ -131,8 +131,6 @@ pub struct NodeConfig {
     pub name: String,
     /// Failure zone; empty when there is none.
     pub zone: String,
-    /// Whether SIGHUP reloads files even if there are no scrape files.
-    pub reload_on_sighup: bool,
 }
 
 /// The HTTP side.
@@ -142,7 +140,7 @@ pub struct WebConfig {
     pub listen_address: Address,
     /// Origins that browsers may call from.
     pub cors_origin: CorsOrigin,
-    /// Further host names that browsers may use without access control; `*` is any.
+    /// The host names that browsers may use without access control, including the node's own; `*` is any.
     pub allowed_hosts: Vec<String>,
     /// Whether clients may delete series.
     pub enable_admin_api: bool,
@@ -163,6 +161,8 @@ pub struct AuthConfig {
     pub root: Option<RootKey>,
     /// Whether it may write samples.
     pub may_root_write: bool,
+    /// The bearer token for the full `/metrics`.
+    pub metrics_token: Option<SecretText>,
     /// Whose web identities can take on roles.
     pub issuers: Vec<IssuerConfig>,
     /// Single sign-on to the web UI. Its issuer is among `issuers`.
@@ -239,12 +239,6 @@ pub struct AwsConfig {
 }
 
 impl Config {
-    /// Whether SIGHUP reloads files. Otherwise it ends the process.
-    #[must_use]
-    pub fn reloads_on_sighup(&self) -> bool {
-        self.node.reload_on_sighup || self.scrape.has_files()
-    }
-
     /// Whether the node runs beside a Prometheus, and so sends nothing but scrapes and discovery requests.
     #[must_use]
     pub fn is_trial(&self) -> bool {
@@ -272,6 +266,8 @@ pub struct RpcConfig {
     pub advertise_address: Address,
     /// Whether and how it is encrypted.
     pub tls: RpcTls,
+    /// Whether the operator has declared that only nodes can reach the listener.
+    pub is_network_trusted: bool,
 }
 
 /// How a cluster is founded.

@@ -7,6 +7,7 @@ pub mod compute;
 pub mod config;
 pub mod connections;
 pub mod data_directory;
+pub mod file_modes;
 pub mod host;
 pub mod memory;
 pub mod metrics;

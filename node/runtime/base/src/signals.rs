@@ -1,6 +1,5 @@
 //! The signals that ask a process to stop or to reload its files.
 
-use crate::config::Config;
 use std::fs::{self, File};
 use std::io;
 
@@ -65,17 +64,13 @@ impl StopSignals {
         Ok(StopSignals { interrupt: signal(SignalKind::interrupt())?, terminate: signal(SignalKind::terminate())?, stop_on, hangups: None })
     }
 
-    /// Takes over SIGHUP if `config` asks for that. The receiver changes with each one, while [`Self::next`] is polled. Otherwise
-    /// the signal ends the process, and the receiver is closed.
+    /// Takes over SIGHUP. The receiver changes with each one, while [`Self::next`] is polled.
     ///
     /// Closing the terminal still stops the process, unless it has a supervisor or was started with SIGHUP ignored.
     ///
     /// # Errors
     /// The system refuses the handler.
-    pub fn reload_on_hangup(&mut self, config: &Config) -> io::Result<watch::Receiver<()>> {
-        if !config.reloads_on_sighup() {
-            return Ok(watch::channel(()).1);
-        }
+    pub fn reload_on_hangup(&mut self) -> io::Result<watch::Receiver<()>> {
         let stops_with_terminal = self.stop_on == StopOn::InterruptOrTerminate && has_terminal() && !ignores_hangups();
         let (reloads, receiver) = watch::channel(());
         self.hangups = Some(Hangups { signal: signal(SignalKind::hangup())?, reloads, stops_with_terminal });

@@ -4,6 +4,7 @@ use super::tool;
 use api::ApiHandle;
 use api::http::error::{ApiError, ErrorType};
 use api::server::router::Shared;
+use base::file_modes::share_as_parent;
 use meta::retention::DAY_MS;
 use model::time::format_time;
 use std::io;
@@ -52,8 +53,13 @@ async fn write(node: &ApiHandle, shared: &Shared, directory: &Path) -> Result<St
     }
     let now_ms = node.cluster().clock().now_ms();
     let unfinished = directory.join(UNFINISHED);
-    fs::create_dir_all(directory).await?;
+    if !fs::try_exists(directory).await? {
+        fs::create_dir_all(directory).await?;
+        share_as_parent(directory)?;
+    }
     fs::create_dir(&unfinished).await?;
+    // The export does the same for each block.
+    share_as_parent(&unfinished)?;
     let range = [format!("--start={}", format_time(oldest_ms(node, now_ms))), format!("--end={}", format_time(now_ms + DAY_MS))];
     let arguments = range.into_iter().map(Into::into).chain(["--output".into(), unfinished.clone().into()]).collect();
     let status = tokio::select! {

@@ -16,7 +16,7 @@ async fn cold_days_return_and_the_last_backup_from_before_is_kept() {
     let (store, backups) = (tempdir().unwrap(), tempdir().unwrap());
     let url = format!("--backup.url=file://{}", backups.path().display());
     let flags = ["--cold.delete-after=7d", "--query.cache-min-time=0s", &url, "--backup.interval=1s", "--backup.keep=1"];
-    let mut site = ColdCluster::start(1, &store, &flags);
+    let mut site = ColdCluster::start(1, &store, &[&flags[..], &["--backup.keep-deleted=0s"]].concat());
     site.import(SERIES, 3..9).await;
     site.await_cold(6).await;
     let (all, before) = (site.expected.clone(), objects(&store));

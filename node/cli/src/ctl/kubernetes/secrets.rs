@@ -20,6 +20,9 @@ pub(super) struct SecretsArgs {
     /// Secret to create with a key for encryption at rest, as `key`.
     #[arg(long, value_name = "NAME")]
     encryption_secret: Option<String>,
+    /// Secret to create with a token for /metrics, as `token`.
+    #[arg(long, value_name = "NAME")]
+    metrics_secret: Option<String>,
     /// Secret to create with a certificate for all nodes, as `ca.crt`, `tls.crt` and `tls.key`.
     #[arg(long, value_name = "NAME")]
     tls_secret: Option<String>,
@@ -35,6 +38,7 @@ pub(super) async fn create(api: &Api, args: &SecretsArgs) -> Result<(), CtlError
     let secrets = [
         (&args.root_secret, "Opaque", json!({"access-key": "ROOT", "secret-key": random_key()})),
         (&args.encryption_secret, "Opaque", json!({"key": random_key()})),
+        (&args.metrics_secret, "Opaque", json!({"token": random_key()})),
         (&args.tls_secret, "kubernetes.io/tls", certificate(args)?),
     ];
     for (name, kind, data) in secrets {

@@ -4,6 +4,7 @@
 
 use cluster::ClusterHandle;
 use cluster::egress::EgressFault;
+use cluster::exposition::Detail;
 use cluster::time::NoTime;
 use meta::MetaState;
 use meta::placement::{is_replaced, target_of};
@@ -55,7 +56,7 @@ pub(crate) fn describe() {
 }
 
 /// Appends the gauges in the text format. O(replicas of the cluster).
-pub(super) fn append(text: &mut String, node: &ClusterHandle) {
+pub(super) fn append(text: &mut String, node: &ClusterHandle, detail: Detail) {
     let (meta, config) = (node.meta().get(), node.config());
     let overview = node.availability(&meta);
     let states: Vec<&str> = meta.records().map(|record| state_of(&meta, record, |replica| overview.cause(replica).is_none())).collect();
@@ -88,7 +89,8 @@ pub(super) fn append(text: &mut String, node: &ClusterHandle) {
         family(text, gauge, value.map(|value| (String::new(), value)));
     }
 
-    if node.leads_meta_group() {
+    // The sum of the limits cannot be compared with the sum of the usage, which includes workspaces without a limit.
+    if node.leads_meta_group() && detail == Detail::Workspaces {
         family(text, LIMIT, limits(&meta));
     }
 }

@@ -129,6 +129,23 @@ pub enum Fact {
         /// Where HTTP is served.
         listen: String,
     },
+    /// Anyone who reaches the RPC port would get past access control.
+    #[error(
+        "access control is on, but anyone who reaches the RPC port {listen} could join the cluster and read all data. Require mutual TLS:
+      flotilla ctl certs ca --dir certs --cluster-name {cluster}    # once for the cluster
+      flotilla ctl certs node {node} --dir certs
+      flotilla serve ... --rpc.tls=required --rpc.tls-ca-file=certs/ca.crt --rpc.tls-cert-file=certs/{node}.crt --rpc.tls-key-file=certs/{node}.key
+    In a running cluster, first restart each node with these files, --rpc.tls=optional and --rpc.trusted-network.
+    If only nodes can reach the port, --rpc.trusted-network alone is enough"
+    )]
+    OpenRpcPort {
+        /// Where RPC is served.
+        listen: String,
+        /// The name of the cluster.
+        cluster: String,
+        /// The name of the node.
+        node: String,
+    },
     /// A cluster cannot be founded by one node alone and by many together.
     #[error("cluster.bootstrap creates a cluster of one node, but cluster.initial_nodes names {nodes}")]
     BootstrapOfMany {

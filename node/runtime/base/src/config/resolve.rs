@@ -122,6 +122,10 @@ fn default_text(setting: &Setting, machine: &Machine, earlier: &[Choice]) -> Str
             let storage_bytes = storage.and_then(|choice| value::memory(&choice.text).ok()).unwrap_or(value::MEMORY_BYTES_MIN);
             crate::memory::default_query_bytes(storage_bytes, machine.memory_bytes).to_string()
         }
+        "backup.interval" => {
+            let has_store = earlier.iter().any(|choice| *choice.setting == s::BACKUP_URL && !choice.text.is_empty());
+            if has_store { "6h" } else { "0" }.to_owned()
+        }
         _ => setting.default.to_owned(),
     }
 }
@@ -133,6 +137,8 @@ pub(super) fn resolve(mut layers: Layers, machine: &Machine) -> Result<(Config, 
     config.tracing.hides_details = config.storage.encryption_key_file.is_some();
     decide_auth(&mut reader, &config);
     derive_advertise_address(&mut reader, &mut config);
+    admit_browsers(&mut reader, &mut config);
+    super::tls::check_rpc_is_closed(&mut reader, &config);
     check_fit(&mut reader, &config);
     super::cold::check_location(&mut reader, &config);
     let mut choices = reader.choices;
@@ -162,7 +168,6 @@ fn read(reader: &mut Reader<'_>) -> Config {
             data: reader.read(&s::NODE_DATA, value::path),
             name: reader.read(&s::NODE_NAME, value::name),
             zone: reader.read(&s::NODE_ZONE, value::optional_name),
-            reload_on_sighup: reader.read(&s::NODE_RELOAD_ON_SIGHUP, value::boolean),
         },
         web: WebConfig {
             listen_address: reader.address(&s::WEB_LISTEN_ADDRESS, Address::parse),
@@ -258,7 +263,8 @@ fn read_rpc(reader: &mut Reader<'_>) -> RpcConfig {
         text => Address::parse_dialable(text).map(Some),
     });
     let tls = read_rpc_tls(reader);
-    RpcConfig { advertise_address: advertised.unwrap_or_else(|| listen_address.clone()), listen_address, tls }
+    let is_network_trusted = reader.read(&s::RPC_TRUSTED_NETWORK, value::boolean);
+    RpcConfig { advertise_address: advertised.unwrap_or_else(|| listen_address.clone()), listen_address, tls, is_network_trusted }
 }
 
 fn read_auth(reader: &mut Reader<'_>) -> AuthConfig {
@@ -289,7 +295,8 @@ fn read_auth(reader: &mut Reader<'_>) -> AuthConfig {
     let session_duration = reader.read(&s::AUTH_SESSION_DURATION, value::positive_duration);
     let max_staleness = reader.read(&s::AUTH_MAX_STALENESS, value::interval);
     let read_grace = reader.read(&s::AUTH_READ_GRACE, value::duration);
-    AuthConfig { is_on, root, may_root_write, issuers, sso, session_duration, max_staleness, read_grace }
+    let metrics_token = reader.read(&s::AUTH_METRICS_TOKEN_FILE, value::secret_file);
+    AuthConfig { is_on, root, may_root_write, metrics_token, issuers, sso, session_duration, max_staleness, read_grace }
 }
 
 /// Without a word about access a node serves its own machine only.
@@ -302,6 +309,22 @@ fn decide_auth(reader: &mut Reader<'_>, config: &Config) {
     }
     if let Some(choice) = reader.choices.iter_mut().find(|choice| choice.setting == &s::AUTH_ENABLED) {
         choice.text = if config.auth.is_on { "on" } else { "off" }.to_owned();
+    }
+}
+
+/// Adds the node's own names to those that browsers may use. Pages of other origins may read by default only if they need credentials.
+fn admit_browsers(reader: &mut Reader<'_>, config: &mut Config) {
+    let host_name = &reader.machine.host_name;
+    let short_name = host_name.split('.').next().unwrap_or_default();
+    let multicast_name = format!("{short_name}.local");
+    let names =
+        [host_name, short_name, &multicast_name, &config.node.name, config.web.listen_address.host(), config.rpc.advertise_address.host()];
+    let own = names.into_iter().filter(|name| super::address::is_host_name(name)).map(|name| name.trim_end_matches('.').to_owned());
+    config.web.allowed_hosts.extend(own);
+    let is_default_origin = |choice: &&mut Choice| choice.setting == &s::WEB_CORS_ORIGIN && choice.origin == Origin::Default;
+    if let Some(choice) = reader.choices.iter_mut().find(is_default_origin).filter(|_| config.auth.is_on) {
+        CorsOrigin::READ_ONLY.clone_into(&mut choice.text);
+        config.web.cors_origin = CorsOrigin::parse(&choice.text).expect("the keyword is a valid pattern");
     }
 }
 

@@ -98,10 +98,9 @@ settings! {
     NODE_DATA = May, "node.data", "data", "DIR", "data", "Data directory of this node.";
     NODE_NAME = May, "node.name", "node-name", "NAME", "", "Name of this node in metrics, logs and cluster status. Default: the host name.";
     NODE_ZONE = May, "node.zone", "zone", "ZONE", "", "Failure zone of this node. The replicas of a shard are spread over zones.";
-    NODE_RELOAD_ON_SIGHUP = May, "node.reload_on_sighup", "reload-on-sighup", "BOOL", "false", "Reload files on SIGHUP instead of exiting. A node with scrape files always does.";
     WEB_LISTEN_ADDRESS = May, "web.listen_address", "web.listen-address", "HOST:PORT", ":9480", "Address of the HTTP listener, which serves the API, health checks and /metrics. Without a host, it listens on all IPv4 and IPv6 interfaces.";
-    WEB_CORS_ORIGIN = Should, "web.cors_origin", "web.cors.origin", "REGEX", "read-only", "Regular expression for the origins that may call all routes from a browser. It must match the whole origin. The value `read-only` allows any origin to call the read API only.";
-    WEB_ALLOWED_HOSTS = May, "web.allowed_hosts", "web.allowed-hosts", "A,B,C", "", "Further host names under which browsers may reach a node without access control, or `*` for any. A node on a loopback address always checks the name; other nodes do if this is set.";
+    WEB_CORS_ORIGIN = Should, "web.cors_origin", "web.cors.origin", "REGEX", "", "Regular expression for the origins that may call all routes from a browser. It must match the whole origin. The value `read-only` allows any origin to call the read API only. Default: `read-only` with access control, otherwise none.";
+    WEB_ALLOWED_HOSTS = May, "web.allowed_hosts", "web.allowed-hosts", "A,B,C", "", "Further host names under which browsers may reach a node without access control, or `*` for any. IP addresses and the node's own names always work.";
     WEB_EXTERNAL_URL = May, "web.external_url", "web.external-url", "URL", "", "Base URL of the cluster in API responses and in the links of alerts. Default: the host of each request; in links, the listen address, with the advertised host in place of a wildcard.";
     WEB_SHUTDOWN_DELAY = May, "web.shutdown_delay", "web.shutdown-delay", "DURATION", "0s", "How long a node that is told to stop reports that it is not ready, but goes on serving. Set it above the time that the load balancer needs to notice.";
     WEB_TLS = Should, "web.tls", "web.tls", "MODE", "off", "HTTPS mode: off, optional (HTTP and HTTPS on the same port) or required.";
@@ -116,12 +115,14 @@ settings! {
     RPC_TLS_CERT_FILE = May, "rpc.tls_cert_file", "rpc.tls-cert-file", "PATH", "", "PEM file with the node certificate, created by `flotilla ctl certs node`.";
     RPC_TLS_KEY_FILE = May, "rpc.tls_key_file", "rpc.tls-key-file", "PATH", "", "PEM file with the private key of the node certificate.";
     RPC_TLS_CA_FILE = May, "rpc.tls_ca_file", "rpc.tls-ca-file", "PATH", "", "PEM file with the CAs that verify other nodes.";
+    RPC_TRUSTED_NETWORK = May, "rpc.trusted_network", "rpc.trusted-network", "BOOL", "false", "Declare that only nodes can reach the RPC port. With access control, a node needs this or --rpc.tls=required, unless the port is on a loopback address.";
     AUTH_ENABLED = Must, "auth.enabled", "auth", "BOOL", "", "Access control: on or off. Default: on with a root key, otherwise off on a loopback address. On other addresses, this or a root key is required.";
     AUTH_ROOT_ACCESS_KEY = Must, "auth.root_access_key", "root-access-key", "KEY", "", "Access key ID of the root user. Must be the same on all nodes.";
     AUTH_ROOT_ACCESS_KEY_FILE = May, "auth.root_access_key_file", "root-access-key-file", "PATH", "", "File with the root user's access key ID.";
     AUTH_ROOT_SECRET_KEY = Must, "auth.root_secret_key", "root-secret-key", "SECRET", "", "Secret of the root user. Prefer a file or the environment, because other processes can read flags.";
     AUTH_ROOT_SECRET_KEY_FILE = May, "auth.root_secret_key_file", "root-secret-key-file", "PATH", "", "File with the root user's secret.";
     AUTH_ROOT_MAY_WRITE = Should, "auth.root_may_write", "root-may-write", "BOOL", "false", "Allow the root user to write samples.";
+    AUTH_METRICS_TOKEN_FILE = May, "auth.metrics_token_file", "auth.metrics-token-file", "PATH", "", "File with a bearer token that allows nothing but to see each workspace in /metrics. Unlike the credentials of users, it works without a majority.";
     AUDIT_RETENTION = Should, "audit.retention", "audit.retention", "DURATION", "90d", "How long the audit log keeps records. The longest value among the nodes applies.";
     AUTH_OIDC_ISSUER = Should, "auth.oidc_issuer", "auth.oidc-issuer", "A,B,C", "", "Comma-separated URLs of trusted OpenID Connect issuers, exactly as they appear in tokens.";
     AUTH_OIDC_AUDIENCE = Should, "auth.oidc_audience", "auth.oidc-audience", "A,B,C", "sts.amazonaws.com", "Comma-separated accepted audiences. A token must have at least one of them.";
@@ -185,9 +186,9 @@ settings! {
     VAULT_TOKEN_FILE = May, "vault.token_file", "vault.token-file", "PATH", "", "File with the Vault token. Read for every request.";
     VAULT_CA_FILE = May, "vault.ca_file", "vault.ca-file", "PATH", "", "PEM file with the CAs that verify Vault. Default: the system's CAs.";
     BACKUP_URL = Must, "backup.url", "backup.url", "URL", "", "Backup store: file:///folder for an existing folder that all nodes share, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix. Must be the same on all nodes. Default: no backups.";
-    BACKUP_INTERVAL = Should, "backup.interval", "backup.interval", "DURATION", "0", "Interval between scheduled backups of the whole cluster. 0 disables the schedule.";
-    BACKUP_KEEP = Should, "backup.keep", "backup.keep", "N", "7", "Number of scheduled backups to keep. Other backups stay until they are forgotten.";
-    BACKUP_KEEP_DELETED = Should, "backup.keep_deleted", "backup.keep-deleted", "DURATION", "0s", "How long the last scheduled backup before the deletion of a workspace, or of more than half of its samples, is kept in addition. 0 disables this.";
+    BACKUP_INTERVAL = Should, "backup.interval", "backup.interval", "DURATION", "", "Interval between scheduled backups of the whole cluster. 0 disables the schedule. Default: 6h with --backup.url.";
+    BACKUP_KEEP = Should, "backup.keep", "backup.keep", "N", "28", "Number of scheduled backups to keep. Other backups stay until they are forgotten.";
+    BACKUP_KEEP_DELETED = Should, "backup.keep_deleted", "backup.keep-deleted", "DURATION", "30d", "How long the last scheduled backup before the deletion of a workspace, or of more than half of its samples, is kept in addition. 0 disables this.";
     BACKUP_RATE = May, "backup.rate", "backup.rate", "BYTES", "32MiB", "Bytes per second that this node uploads or verifies. 0 disables the limit.";
     @both_stores
     BACKUP_ENDPOINT, COLD_ENDPOINT = May, "endpoint", "endpoint", "URL", "", "URL of the object store's server. Default: the endpoint of AWS, Google or Azure.";

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Parser;
 
 mod aws;
+mod backup;
 mod cold;
 mod file;
 mod given;
@@ -65,15 +66,16 @@ fn minutes(n: u64) -> Duration {
 #[test]
 fn defaults_are_a_whole_configuration() {
     let config = Given::default().config();
-    assert_eq!(config.node, NodeConfig { data: "data".into(), name: "host".to_owned(), zone: String::new(), reload_on_sighup: false });
+    assert_eq!(config.node, NodeConfig { data: "data".into(), name: "host".to_owned(), zone: String::new() });
     assert_eq!(config.web.listen_address, Address::new("::", 9480));
-    assert!(config.web.cors_origin.is_read_only() && !config.web.cors_origin.allows("https://a.example"));
+    assert!(!config.web.cors_origin.is_read_only() && !config.web.cors_origin.allows("https://a.example"));
     assert_eq!(
         config.rpc,
         RpcConfig {
             listen_address: Address::new("127.0.0.1", 9481),
             advertise_address: Address::new("127.0.0.1", 9481),
-            tls: RpcTls { mode: TlsMode::Off, cert_file: None, key_file: None, ca_file: None }
+            tls: RpcTls { mode: TlsMode::Off, cert_file: None, key_file: None, ca_file: None },
+            is_network_trusted: false,
         }
     );
     assert_eq!(

@@ -2,7 +2,7 @@
 
 use super::settings as s;
 use super::value::{self, ValueError};
-use super::{Fact, Setting, resolve::Reader};
+use super::{Config, Fact, Setting, resolve::Reader};
 use std::path::PathBuf;
 
 /// Which connections a listener takes, and how a node dials.
@@ -110,6 +110,15 @@ pub(super) fn read_rpc(reader: &mut Reader<'_>) -> RpcTls {
         need(reader, &s::RPC_TLS, &files);
     }
     tls
+}
+
+/// Whoever reaches the RPC port can join the cluster and gets all its data, so access control is void while that port is open.
+pub(super) fn check_rpc_is_closed(reader: &mut Reader<'_>, config: &Config) {
+    let rpc = &config.rpc;
+    if config.auth.is_on && rpc.tls.mode != TlsMode::Required && !rpc.listen_address.is_loopback() && !rpc.is_network_trusted {
+        let (listen, cluster, node) = (rpc.listen_address.to_string(), config.cluster.name.clone(), config.node.name.clone());
+        reader.problem(reader.origin(&s::RPC_LISTEN_ADDRESS), Fact::OpenRpcPort { listen, cluster, node });
+    }
 }
 
 fn need(reader: &mut Reader<'_>, setting: &'static Setting, files: &[(&'static Setting, &Option<PathBuf>)]) {

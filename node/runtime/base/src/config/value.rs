@@ -492,6 +492,9 @@ pub struct CorsOrigin {
 }
 
 impl CorsOrigin {
+    /// The keyword that opens the read API to all origins.
+    pub const READ_ONLY: &str = "read-only";
+
     /// Reads a regular expression over whole origins.
     ///
     /// # Errors
@@ -508,7 +511,7 @@ impl CorsOrigin {
 
     /// Whether the value is the keyword `read-only`, which opens the read API to all origins. As a pattern it matches no origin.
     pub fn is_read_only(&self) -> bool {
-        self.text == "read-only"
+        self.text == Self::READ_ONLY
     }
 
     /// Whether pages of this origin may call.
