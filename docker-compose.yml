@@ -26,6 +26,8 @@ x-environment: &environment
   FLOTILLA_CLUSTER__INITIAL_NODES: "node1:9481,node2:9481,node3:9481"
   # The base of the links in notifications.
   FLOTILLA_WEB__EXTERNAL_URL: "http://localhost:9480"
+  # The name under which Grafana passes on the requests of browsers.
+  FLOTILLA_WEB__ALLOWED_HOSTS: "flotilla"
   # All nodes share the volume `backups`.
   FLOTILLA_BACKUP__URL: "file:///backups"
   FLOTILLA_BACKUP__INTERVAL: "1h"

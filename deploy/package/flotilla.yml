@@ -12,7 +12,7 @@ web:
 #   root_secret_key_file: /etc/flotilla/root.secret
 
 cluster:
-  # For several nodes, replace this line by initial_nodes before the first start, and set the rpc section.
+  # For three or more nodes, replace this line by initial_nodes before the first start, and set the rpc section.
   bootstrap: true
   # initial_nodes: [n1.example:9481, n2.example:9481, n3.example:9481]
 

@@ -3,7 +3,6 @@
 #   flotilla serve --config.file=/etc/flotilla/flotilla.yml --node-name=n1 --zone=a --rpc.advertise-address=n1.example:9481
 node:
   data: /var/lib/flotilla
-  reload_on_sighup: true
 
 cluster:
   name: prod
@@ -30,7 +29,6 @@ auth:
   root_secret_key_file: /etc/flotilla/root.secret
 
 storage:
-  retention: 150d
   # Keep a copy outside the cluster. Without it, the data and its backups are lost.
   encryption_key_file: /etc/flotilla/encryption.key
 
@@ -38,10 +36,6 @@ backup:
   url: s3://bucket/flotilla
   region: eu-west-1
   credentials_file: /etc/flotilla/aws
-  interval: 6h
-  keep: 28
-  # The last backup before a workspace, or most of its samples, was deleted.
-  keep_deleted: 30d
 
 emergency:
   webhook_url: https://pager.example/flotilla

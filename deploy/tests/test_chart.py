@@ -97,8 +97,29 @@ class Chart(unittest.TestCase):
 
     def test_the_longest_release_name_gives_valid_names(self):
         for kind, name in render(EVERYTHING, release="r" * 53):
-            if not kind.startswith("Cluster"):
+            if not kind.startswith(("Cluster", "ValidatingAdmission")):
                 self.assertLessEqual(len(name), 52 if kind == "StatefulSet" else 63, name)
+
+    def test_scaling_is_guarded_where_kubernetes_has_admission_policies(self) -> None:
+        for values, version, is_guarded in [
+            ({}, "1.30.0-eks-1", True),
+            ({"scaleProtection": None}, "1.34.0", True),
+            ({}, "1.29.9", False),
+            ({"scaleProtection": {"enabled": False}}, "1.34.0", False),
+        ]:
+            kinds = {kind for kind, _ in render(values, f"--kube-version={version}")}
+            self.assertEqual("ValidatingAdmissionPolicy" in kinds, is_guarded, (values, version))
+
+    def test_the_nodes_and_all_that_scrape_them_have_the_same_token(self) -> None:
+        for auth, secret in [({}, "flotilla-metrics"), ({"existingMetricsSecret": "mine"}, "mine")]:
+            objects = render(EVERYTHING | {"auth": auth, "monitoring": {"serviceMonitor": {"enabled": True}}})
+            for key in [("StatefulSet", "flotilla"), ("Deployment", "flotilla-agent"), ("Deployment", "flotilla-collector")]:
+                pod = pod_spec(objects[key])
+                self.assertIn({"name": "metrics", "secret": {"secretName": secret}}, pod["volumes"])
+                self.assertIn({"name": "metrics", "mountPath": "/etc/flotilla/metrics", "readOnly": True}, pod["containers"][0]["volumeMounts"])
+            (endpoint,) = objects["ServiceMonitor", "flotilla"]["spec"]["endpoints"]
+            self.assertEqual(endpoint["authorization"], {"credentials": {"name": secret, "key": "token"}})
+            self.assertEqual(f"--metrics-secret={secret}" in pod_spec(objects["Job", "flotilla-prepare"])["containers"][0]["args"], not auth)
 
     def test_only_nodes_may_reach_the_rpc_port(self):
         objects = render(EVERYTHING)

@@ -16,6 +16,7 @@ Objects = dict[tuple[str, str], Any]
 
 ACCOUNT_TOKEN = "/var/run/secrets/kubernetes.io/serviceaccount/token"
 SCRAPE_TOKEN = "/etc/flotilla/scrape-token/token"
+METRICS_TOKEN = "/etc/flotilla/metrics/token"
 RULES = {"groups": [{"name": "up", "rules": [{"record": "job:up:sum", "expr": "sum by (job) (up)"}]}]}
 SELECTIONS = [{"namespaces": ["shop"]}, {"workspace": "team", "namespaceSelector": "team=a", "selector": "tier in (web)"}]
 RECIPIENTS = [{"networks": ["10.0.0.0/20"], "ports": [10250]}]
@@ -32,14 +33,14 @@ def scrape(**values: object) -> dict[str, Any]:
 
 
 def files(objects: Objects) -> dict[str, str]:
-    return {name: base64.b64decode(data).decode() for name, data in objects["Secret", "flotilla-scrape"]["data"].items()}
+    return {name: base64.b64decode(data).decode() for name, data in objects["Secret", "flotilla-scrape-files"]["data"].items()}
 
 
 class Scrape(unittest.TestCase):
     def test_helm_lint_passes_and_rendering_is_repeatable(self) -> None:
         run("helm", "lint", "--strict", CHART, "--values=-", input=json.dumps(FULL))
         self.assertEqual(template(FULL).stdout, template(FULL).stdout)
-        self.assertEqual([name for (kind, name) in render(FULL, release="r" * 53) if "Cluster" not in kind and len(name) > 63], [])
+        self.assertEqual([name for (kind, name) in render(FULL, release="r" * 53) if not kind.startswith(("Cluster", "Validating")) and len(name) > 63], [])
 
     def test_scraping_is_off_by_default_and_for_values_that_lack_it(self) -> None:
         default = template({}).stdout
@@ -68,8 +69,8 @@ class Scrape(unittest.TestCase):
         jobs = yaml.safe_load(files(render(FULL))["kubernetes.yml"])["scrape_configs"]
         tokens = {job["job_name"]: job.get("authorization", {}).get("credentials_file") for job in jobs}
         annotated = [job + kind for job in ["pods", "services"] for kind in ["", "-kube-state-metrics"]]
-        expected = dict.fromkeys(["apiserver", "kubelet", "cadvisor"], SCRAPE_TOKEN) | dict.fromkeys(["flotilla", *annotated, "extra"])
-        self.assertEqual(tokens, expected)
+        expected = dict.fromkeys(["apiserver", "kubelet", "cadvisor"], SCRAPE_TOKEN) | dict.fromkeys([*annotated, "extra"])
+        self.assertEqual(tokens, expected | {"flotilla": METRICS_TOKEN})
 
     def test_further_annotations_and_sidecars_need_a_value(self) -> None:
         for collection in [{}, {"extendedAnnotations": True}]:
@@ -109,7 +110,7 @@ class Scrape(unittest.TestCase):
         jobs, cluster, plurals = parts(preset)
         (selection,) = cluster["monitors"]
         self.assertEqual((jobs, selection["external_labels"]), (["flotilla", "extra"], {"cluster": "eu"}))
-        self.assertEqual((len(plurals), cluster["token_recipients"][0]["ports"]), (6, [10250, 10257, 10259]))
+        self.assertEqual((len(plurals), cluster["token_recipients"]), (6, [{"nodes": True, "ports": [10250, 10257, 10259]}]))
         _, cluster, plurals = parts(preset | {"monitors": {"tokenRecipients": RECIPIENTS, "selections": [{"kinds": ["Probe"]}]}})
         self.assertEqual((plurals, cluster["token_recipients"]), (["probes"], RECIPIENTS))
         _, cluster, plurals = parts({"enabled": True, "monitors": {"enabled": True}})
@@ -147,7 +148,7 @@ class Scrape(unittest.TestCase):
         run(BINARY, "ctl", "certs", "ca", "--dir", folder)
         (folder / "token").write_text("token")
         for name, text in files(render(FULL)).items():
-            for path in [SCRAPE_TOKEN, ACCOUNT_TOKEN]:
+            for path in [SCRAPE_TOKEN, ACCOUNT_TOKEN, METRICS_TOKEN]:
                 text = text.replace(str(Path(path).parent), str(folder))
             (folder / name).write_text(text)
         return folder

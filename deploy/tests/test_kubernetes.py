@@ -216,14 +216,12 @@ class ThreeNodes(OnStandIn):
         self.upgrade()
 
     def test_scaling_by_hand_is_refused_or_can_be_undone(self):
-        self.upgrade("--set=scaleProtection.enabled=true")
-
         def scale(replicas, *flags):
             return self.kubectl("scale", "statefulset/flotilla", f"--replicas={replicas}", *flags, check=False)
 
         self.eventually("the policy", lambda: "without draining them" in scale(2, "--dry-run=server").stderr)
         self.assertEqual([scale(replicas, "--dry-run=server").returncode for replicas in [0, 3, 4]], [0, 0, 0])
-        self.upgrade()
+        self.upgrade("--set=scaleProtection.enabled=false")
         self.eventually("the policy to go", lambda: scale(2).returncode == 0)
         self.eventually("the node to stop", lambda: self.get("/cluster/status")["data"]["silentNodes"])
         self.upgrade("--force-conflicts")

@@ -61,7 +61,7 @@ class Permissions(unittest.TestCase):
         lists = [f"/api/v1/{resource}" for resource in ["nodes", "pods", "services", "endpoints", "namespaces"]]
         for path in [*lists, "/apis/discovery.k8s.io/v1/endpointslices", "/apis/networking.k8s.io/v1/ingresses"]:
             self.assertEqual((status(node, path), status(token, path)), (200, 403), path)
-        secret = "/api/v1/namespaces/all/secrets/flotilla-scrape"
+        secret = "/api/v1/namespaces/all/secrets/flotilla-scrape-files"
         self.assertEqual((status(node, secret), status(token, secret), status(node, "/api/v1/secrets")), (200, 403, 403))
         for plural in PLURALS.values():
             self.assertEqual([may(node, verb, plural, group=GROUP) for verb in ["list", "watch", "update"]], [True, True, False])

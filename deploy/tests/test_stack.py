@@ -17,7 +17,7 @@ import yaml
 from control_plane import ADDRESS, API_NAME, API_SERVICE, KUBELET_PORT, ZONES
 from harness import BINARY, Cluster, query, request, run, wait_for
 from test_chart import render
-from test_chart_scrape import files
+from test_chart_scrape import ACCOUNT_TOKEN, files
 from test_monitors import add_namespace, create, install_accounts, install_crds
 
 VALUES = {"scrape": {"preset": "kube-prometheus-stack"}, "collection": {"cluster": "eu"}}
@@ -136,6 +136,8 @@ class Stack(unittest.TestCase):
         for number, service in enumerate(self.of_kind("Service"), 1):
             namespace, name, address = service["metadata"]["namespace"], service["metadata"]["name"], f"{POD_NETWORK}.{number}"
             ports = {port["name"]: NAMED_PORTS.get(port["targetPort"], port["targetPort"]) for port in service["spec"]["ports"]}
+            # The controller manager and the scheduler use the network of their node.
+            address = ADDRESS if set(ports.values()) & set(TOKEN_PORTS) else address
             container = {"name": "main", "image": "unused", "ports": [{"name": key, "containerPort": port} for key, port in ports.items()]}
             metadata = {"name": name, "labels": service["spec"]["selector"]}
             self.post(namespace, "pods", {"metadata": metadata, "spec": {"nodeName": "a1", "containers": [container]}})
@@ -242,6 +244,15 @@ class Stack(unittest.TestCase):
         spec = {"receivers": [{"name": "team", "webhookConfigs": [{"url": "http://a", "httpConfig": {"proxyURL": "http://b"}}]}]}
         create("AlertmanagerConfig", "proxied", spec)
         wait_for("the problem", lambda: "httpConfig.proxyURL is not supported" in json.dumps(self.get("api/v1/targets")))
+
+        # A pod does not get the token by listening on the port of the kubelet.
+        pod = self.serve(f"{POD_NETWORK}.201", KUBELET_PORT)
+        endpoint = {"scheme": "https", "bearerTokenFile": ACCOUNT_TOKEN, "tlsConfig": {"insecureSkipVerify": True}, "port": "https-metrics"}
+        endpoint["relabelings"] = [{"targetLabel": "__address__", "replacement": f"{POD_NETWORK}.201:{KUBELET_PORT}"}]
+        kubelets = {"selector": {"matchLabels": {"k8s-app": "kubelet"}}, "namespaceSelector": {"any": True}}
+        create("ServiceMonitor", "pod", kubelets | {"endpoints": [endpoint]})
+        wait_for("the refusal", lambda: "token_recipients" in json.dumps(self.get("api/v1/targets")))
+        self.assertFalse(pod.credentials)
 
         # The objects need no stored definition. An old alert does not wait for its group.
         base = f"{self.url}/workspaces/default/alertmanager"

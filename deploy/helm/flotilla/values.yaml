@@ -5,8 +5,8 @@ replicas: 3
 # How long an upgrade waits for nodes to drain. Helm's --timeout must be longer.
 drainTimeout: 4m
 scaleProtection:
-  # Refuse `kubectl scale` to fewer pods, except to 0. Needs Kubernetes 1.30 and the permission to create admission policies.
-  enabled: false
+  # Refuse `kubectl scale` to fewer pods, except to 0. Applies from Kubernetes 1.30. Turn it off if you may not create admission policies.
+  enabled: true
 
 image:
   repository: flotilla
@@ -79,6 +79,8 @@ jobs:
 auth:
   # A Secret with the keys access-key and secret-key. Default: generated.
   existingSecret: ""
+  # A Secret with the key "token", with which /metrics shows each workspace. Default: generated.
+  existingMetricsSecret: ""
 
 tls:
   # A Secret with the keys ca.crt, tls.crt and tls.key. The certificate needs the URI spiffe://flotilla/node/NAME. Default: generated.
@@ -235,7 +237,7 @@ scrape:
     networks: [10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, 100.64.0.0/10, "fc00::/7"]
     ports: []
     # Where monitors may send the scrape token, besides the API server: [{networks: [10.0.0.0/20], ports: [10250]}]
-    # With the preset, the default is the ports 10250, 10257 and 10259 in all of networks. Narrow it to the addresses of the nodes.
+    # With the preset, the default is the addresses of the Kubernetes nodes: [{nodes: true, ports: [10250, 10257, 10259]}]
     tokenRecipients: []
   # More entries of the sources file, for the scrapers of the AMP API.
   extraSources: []

@@ -1,5 +1,6 @@
 {{- define "flotilla.ownJob" -}}
 - job_name: flotilla
+  authorization: {credentials_file: /etc/flotilla/metrics/token}
   {{- if .Values.tls.https }}
   scheme: https
   tls_config: {ca_file: /etc/flotilla/tls/ca.crt, server_name: {{ include "flotilla.host" . }}}
@@ -221,6 +222,7 @@ spec:
             - {name: config, mountPath: /etc/flotilla/config, readOnly: true}
             - {name: identity, mountPath: /etc/flotilla/identity, readOnly: true}
             - {name: tls, mountPath: /etc/flotilla/tls, readOnly: true}
+            - {name: metrics, mountPath: /etc/flotilla/metrics, readOnly: true}
             - {name: data, mountPath: /data}
       volumes:
         - name: config
@@ -233,5 +235,7 @@ spec:
                   name: {{ $workspaces }}
                   items: [{key: {{ quote $values.workspace }}, path: workspace}]
         {{- include "flotilla.caVolume" (dict "top" $top "optional" false) | nindent 8 }}
+        - name: metrics
+          secret: {secretName: {{ include "flotilla.metricsSecret" $top | quote }}}
         - {name: data, emptyDir: {}}
 {{- end -}}

@@ -63,6 +63,10 @@ metadata:
 {{ .Values.auth.existingSecret | default (printf "%s-root" (include "flotilla.fullname" .)) }}
 {{- end -}}
 
+{{- define "flotilla.metricsSecret" -}}
+{{ .Values.auth.existingMetricsSecret | default (printf "%s-metrics" (include "flotilla.fullname" .)) }}
+{{- end -}}
+
 {{- define "flotilla.tlsSecret" -}}
 {{ .Values.tls.existingSecret | default (printf "%s-tls" (include "flotilla.fullname" .)) }}
 {{- end -}}

@@ -36,7 +36,7 @@
 {{- if .Values.scrape.preset -}}
 {{- $_ := set $monitors "enabled" true -}}
 {{- /* The ports of the kubelet, the controller manager and the scheduler. */ -}}
-{{- $recipients := list (dict "networks" $monitors.networks "ports" (list 10250 10257 10259)) -}}
+{{- $recipients := list (dict "nodes" true "ports" (list 10250 10257 10259)) -}}
 {{- $_ := set $monitors "tokenRecipients" ($monitors.tokenRecipients | default $recipients) -}}
 {{- $kinds := include "flotilla.operatorKinds" . | fromJsonArray -}}
 {{- range $monitors.selections }}{{ $_ := set . "kinds" (.kinds | default $kinds) }}{{ end -}}

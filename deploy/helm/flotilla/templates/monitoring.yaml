@@ -28,6 +28,8 @@ spec:
   endpoints:
     - port: http
       scheme: {{ include "flotilla.scheme" $ }}
+      authorization:
+        credentials: {name: {{ include "flotilla.metricsSecret" $ | quote }}, key: token}
       {{- if $.Values.tls.https }}
       tlsConfig:
         serverName: {{ include "flotilla.host" $ }}

@@ -8,6 +8,9 @@ and it drains the nodes that a lower number of replicas removes.
 {{- if not .Values.auth.existingSecret -}}
 {{- $secrets = append $secrets (printf "--root-secret=%s" (include "flotilla.rootSecret" .)) -}}
 {{- end -}}
+{{- if not .Values.auth.existingMetricsSecret -}}
+{{- $secrets = append $secrets (printf "--metrics-secret=%s" (include "flotilla.metricsSecret" .)) -}}
+{{- end -}}
 {{- if and .Values.encryption.enabled (not .Values.encryption.existingSecret) -}}
 {{- $secrets = append $secrets (printf "--encryption-secret=%s" (include "flotilla.encryptionSecret" .)) -}}
 {{- end -}}

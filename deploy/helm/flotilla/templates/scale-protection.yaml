@@ -1,4 +1,4 @@
-{{- if (.Values.scaleProtection).enabled -}}
+{{- if and (ne (toString (.Values.scaleProtection).enabled) "false") (semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version) -}}
 {{- /* kubectl scale and autoscalers use the subresource. Helm updates the StatefulSet itself, after its hook has drained the nodes. */ -}}
 {{- $name := include "flotilla.globalName" (list . "scale") | replace ":" "." -}}
 apiVersion: admissionregistration.k8s.io/v1

@@ -29,10 +29,11 @@
 {{- $_ := set $files $file (include "flotilla.fileText" $content) }}
 {{- end }}
 # Scrape configurations contain passwords.
+{{- /* Pods of version 0.5.0 cannot use these files. They mount a Secret of another name, and keep its files until they are replaced. */}}
 apiVersion: v1
 kind: Secret
 metadata:
-  {{- include "flotilla.metadata" (list . "scrape" "-scrape") | nindent 2 }}
+  {{- include "flotilla.metadata" (list . "scrape" "-scrape-files") | nindent 2 }}
 data:
   {{- range $file, $text := $files }}
   {{ quote $file }}: {{ b64enc $text | quote }}

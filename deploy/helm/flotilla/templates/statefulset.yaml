@@ -89,6 +89,7 @@ spec:
             - --rpc.listen-address=:9481
             - --rpc.advertise-address=$(POD_NAME).{{ $domain }}:9481
             - --auth=on
+            - --auth.metrics-token-file=/etc/flotilla/metrics/token
             - --rpc.tls=required
             - --rpc.tls-ca-file=/etc/flotilla/tls/ca.crt
             - --rpc.tls-cert-file=/etc/flotilla/tls/tls.crt
@@ -156,6 +157,7 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: tls, mountPath: /etc/flotilla/tls, readOnly: true}
+            - {name: metrics, mountPath: /etc/flotilla/metrics, readOnly: true}
             {{- if .Values.zone.label }}
             - {name: zone, mountPath: /etc/flotilla/zone, readOnly: true}
             {{- end }}
@@ -179,6 +181,8 @@ spec:
             - {{ toJson . }}
             {{- end }}
       volumes:
+        - name: metrics
+          secret: {secretName: {{ include "flotilla.metricsSecret" . | quote }}}
         - name: tls
           secret: {secretName: {{ include "flotilla.tlsSecret" . | quote }}}
         {{- if .Values.zone.label }}
@@ -190,7 +194,7 @@ spec:
         {{- end }}
         {{- if include "flotilla.scrapes" . }}
         - name: scrape
-          secret: {secretName: {{ $name }}-scrape}
+          secret: {secretName: {{ $name }}-scrape-files}
         # Optional, so that storage never waits for the token.
         - name: scrape-token
           secret: {secretName: {{ $name }}-scrape-token, optional: true}
