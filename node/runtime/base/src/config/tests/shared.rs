@@ -19,7 +19,8 @@ fn differing(one: &[&str], other: &[&str]) -> Vec<String> {
 fn another_value_changes_the_hash_of_its_setting_unless_that_may_differ() {
     for &(key, text) in GIVEN {
         let setting = settings::by_key(key).unwrap();
-        let expected = Vec::from_iter((setting.agreement != Agreement::May).then_some(key));
+        let derived = (key == "backup.url").then_some("backup.interval");
+        let expected: Vec<_> = derived.into_iter().chain((setting.agreement != Agreement::May).then_some(key)).collect();
         assert_eq!(differing(&[], &[&format!("--{}={text}", setting.flag)]), expected);
     }
 }
@@ -33,7 +34,7 @@ fn spellings_and_sources_of_one_value_have_one_hash() {
     let root = ["--root-access-key=root", "--root-secret-key=a-long-secret"];
     assert!(differing(&root, &[root[0], &from_file, "--auth=true"]).is_empty());
     assert_eq!(differing(&root, &[root[0], "--root-secret-key=another-secret"]), ["auth.root_secret_key"]);
-    assert_eq!(differing(&root, &[root[0], root[1], "--auth=off"]), ["auth.enabled"]);
+    assert_eq!(differing(&root, &[root[0], root[1], "--auth=off"]), ["auth.enabled", "web.cors_origin"]);
     for [one, other] in [
         ["--storage.retention=1d", "--storage.retention=24h"],
         ["--cold.after=off", "--cold.after=0"],
