@@ -35,7 +35,7 @@ pub use reader::size as parse_size;
 
 use crate::LabelSet;
 use crate::alertmanager::Alerting;
-use crate::destination::Destination;
+use crate::destination::RemoteWrite;
 use crate::job::{Job, tenant};
 use reader::Reader;
 use std::collections::BTreeSet;
@@ -84,8 +84,8 @@ pub struct Config {
     pub scrape_config_files: Vec<PathBuf>,
     /// The section `alerting`.
     pub alerting: Alerting,
-    /// The section `remote_write`. `None` if it has entries that are not read without `--prometheus-compat`.
-    pub remote_write: Option<Vec<Destination>>,
+    /// The section `remote_write`.
+    pub remote_write: RemoteWrite,
     /// The section `otlp`. Only its keys and its translation strategy are checked.
     pub otlp: Option<Node>,
     /// What has no effect or is not supported, each with its line.
@@ -109,7 +109,7 @@ impl Config {
     /// See [`Config::parse`].
     pub fn parse_with(bytes: &[u8], author: Author<'_>, global: Global) -> Result<Self, ConfigError> {
         let mut reader = Reader::new(author);
-        reader.skips_invalid_discovery = global.skips_invalid_discovery;
+        reader.is_lenient = global.is_lenient;
         let root = reader.document(bytes)?;
         let file = Section::with_keys(&root, "the configuration", &[KEYS])?;
         if reader.is_tenant() {
@@ -125,12 +125,7 @@ impl Config {
         config.alerting = alertmanagers::parse(&file, &config.global, &mut reader)?;
         otlp::check(&file, config.global.has_legacy_names())?;
         config.otlp = file.node("otlp").cloned();
-        if config.global.forwards {
-            config.remote_write = Some(remote_write::parse(&file, &config.external_labels, config.global.has_legacy_names(), &mut reader)?);
-        } else {
-            config.remote_write = (!file.is_set("remote_write")).then(Vec::new);
-            reader.ignore(&file, "remote_write", "samples are forwarded only with --prometheus-compat");
-        }
+        config.remote_write = remote_write::parse(&file, &config.external_labels, config.global.has_legacy_names(), &mut reader)?;
         for (key, reason) in IGNORED {
             reader.ignore(&file, key, reason);
         }
@@ -144,7 +139,7 @@ impl Config {
     /// Prometheus would refuse the file. The configuration is then unchanged.
     pub fn add_scrape_file(&mut self, bytes: &[u8], directory: &Path) -> Result<(), ConfigError> {
         let mut reader = Reader::new(Author::Operator { directory });
-        reader.skips_invalid_discovery = self.global.skips_invalid_discovery;
+        reader.is_lenient = self.global.is_lenient;
         let root = reader.document(bytes)?;
         let jobs = self.read_jobs(&Section::with_keys(&root, "a scrape config file", &["scrape_configs"])?, &mut reader)?;
         self.jobs.extend(jobs);
@@ -166,16 +161,7 @@ impl Config {
             });
         }
         self.external_labels.retain(|_, value| !value.is_empty());
-        self.remote_write.iter_mut().flatten().for_each(|destination| destination.external_labels.clone_from(&self.external_labels));
-    }
-
-    /// Returns what the operator's file does in Prometheus, and in Flotilla only with `--prometheus-compat`.
-    #[must_use]
-    pub fn needs_compat(&self) -> Vec<&'static str> {
-        let interval = "without --prometheus-compat, evaluation_interval is not the default step of subqueries";
-        let labels = "without --prometheus-compat, /federate and remote read do not add the external_labels";
-        let notes = [(self.evaluation_interval_ms.is_some_and(|ms| ms != 60_000), interval), (!self.external_labels.is_empty(), labels)];
-        notes.into_iter().filter_map(|(applies, note)| applies.then_some(note)).collect()
+        self.remote_write.destinations.iter_mut().for_each(|destination| destination.external_labels.clone_from(&self.external_labels));
     }
 
     fn read_global(&mut self, global: &Section<'_>, reader: &mut Reader<'_>) -> Result<(), ConfigError> {

@@ -6,6 +6,15 @@ use http_config::Secret;
 use relabel::RelabelRule;
 use std::time::Duration;
 
+/// The section `remote_write`.
+#[derive(Clone, Debug, Default)]
+pub struct RemoteWrite {
+    /// Its valid entries.
+    pub destinations: Vec<Destination>,
+    /// Whether a lenient reader has skipped an invalid entry.
+    pub is_partial: bool,
+}
+
 /// An entry of `remote_write`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Destination {

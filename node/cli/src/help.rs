@@ -34,7 +34,6 @@ const HEADINGS: &[(&str, &str)] = &[
     ("Scraping", "scrape"),
     ("Dashboards", "dashboards"),
     ("Outbound connections", "egress emergency"),
-    ("Compatibility", "compat"),
     ("Logs and metrics", "log tracing self_metrics"),
 ];
 

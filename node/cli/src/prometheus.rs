@@ -260,8 +260,7 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
     let (features, unknown): (Vec<&str>, Vec<&str>) =
         sorted.features.iter().map(String::as_str).partition(|name| QueryFeatures::parse(name).is_ok());
     let external_url = sorted.value("web.external-url").filter(|url| url.contains("://") && trial.is_none());
-    let settings: [(&Setting, Option<String>); 14] = [
-        (&s::COMPAT_PROMETHEUS, Some("true".to_owned())),
+    let settings: [(&Setting, Option<String>); 13] = [
         (&s::SCRAPE_CONFIG_FILE, Some(config_file.display().to_string())),
         (&s::NODE_DATA, Some(tsdb_path.join(DATA).display().to_string())),
         // The host name of a container changes with its image.

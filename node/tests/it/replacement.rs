@@ -1,4 +1,4 @@
-//! `flotilla prometheus`, and what `--prometheus-compat` changes.
+//! `flotilla prometheus`, and what `serve` has in common with it.
 
 mod alertmanagers;
 mod compare;
@@ -41,24 +41,19 @@ fn exported(url: &str, selector: &str) -> String {
 }
 
 #[tokio::test]
-async fn only_the_setting_changes_subqueries_external_labels_and_the_version() {
+async fn under_serve_the_file_sets_the_step_of_subqueries_and_the_external_labels_of_reads() {
     let dir = tempfile::tempdir().unwrap();
     let rules = "groups: [{name: g, interval: 1s, rules: [{record: steps, expr: 'count_over_time(vector(1)[10m:])'}]}]";
     write(&dir, "rules.yml", rules);
     let path = write(&dir, "prometheus.yml", &format!("{GLOBAL}rule_files: [rules.yml]"));
-    for (is_on, steps, labels) in [(false, "10", r#"m{job="j",instance=""}"#), (true, "60", r#"m{job="j",site="a",instance=""}"#)] {
-        let node = Single::start(&[&flag(&path), "--log.level=info", &format!("--prometheus-compat={is_on}")]);
-        Caller::unpooled(&node.url).store(0, vec![series(&[("__name__", "m"), ("job", "j")], &[(now_ms() - 1000, 1.0)])]).await;
-        eventually("the rule has run with the settings of the file", || (value(node.port, "steps") == steps).then_some(()));
-        assert_eq!(value(node.port, "count_over_time(vector(1)[10m:])"), steps);
-        let federated = get(node.port, "/federate?match[]=m").unwrap().1;
-        assert!(federated.contains(labels), "{federated}");
-        assert_eq!(exported(&node.url, r#"m{site="a"}"#).contains(r#""site":"a""#), is_on);
-        assert_eq!(json_of(node.port, "/api/v1/status/buildinfo")["data"]["version"] == "3.14.0", is_on);
-        assert_eq!(node.log().contains("without --prometheus-compat"), !is_on);
-        let output = flotilla().args(["tool", "check-config"]).args(is_on.then_some("--prometheus-compat")).arg(&path).output().unwrap();
-        assert_eq!(String::from_utf8(output.stderr).unwrap().matches("NOTE: without").count(), if is_on { 0 } else { 2 });
-    }
+    let node = Single::start(&[&flag(&path)]);
+    Caller::unpooled(&node.url).store(0, vec![series(&[("__name__", "m"), ("job", "j")], &[(now_ms() - 1000, 1.0)])]).await;
+    eventually("the rule has run with the settings of the file", || (value(node.port, "steps") == "60").then_some(()));
+    assert_eq!(value(node.port, "count_over_time(vector(1)[10m:])"), "60");
+    let federated = get(node.port, "/federate?match[]=m").unwrap().1;
+    assert!(federated.contains(r#"m{job="j",site="a",instance=""}"#), "{federated}");
+    assert!(exported(&node.url, r#"m{site="a"}"#).contains(r#""site":"a""#));
+    assert_eq!(json_of(node.port, "/api/v1/status/buildinfo")["data"]["version"], "3.14.0");
 }
 
 #[tokio::test]

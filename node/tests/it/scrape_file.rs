@@ -68,7 +68,7 @@ fn a_cluster_follows_changes_and_keeps_the_old_file_while_the_new_one_is_invalid
     assert_eq!(json_of(up.port, "/api/v1/scrape_pools")["data"]["scrapePools"], json!(["a", "b"]));
     eventually("the error is a problem", || get(up.port, "/api/v1/targets")?.1.contains("the previous content stays in use").then_some(()));
 
-    write(&dir, "prometheus.yml", &(peer.jobs(&["c"]) + "remote_write: [url: 'http://127.0.0.1:1/']\n"));
+    write(&dir, "prometheus.yml", &(peer.jobs(&["c"]) + "remote_write: [url: nowhere]\n"));
     let (status, body) = reload(ports[1]);
     assert!(status == 200 && body.contains("warning: ") && body.contains("remote_write"), "{status} {body}");
     assert_eq!(ports.map(|port| metric_at(port, RELOADED)), [Some(1); 3]);

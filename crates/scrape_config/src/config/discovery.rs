@@ -61,7 +61,7 @@ pub(super) fn parse(job: &Section<'_>, has_rules: bool, reader: &mut Reader<'_>)
             let (discovery, missing) = reader.isolated(|reader| parse(&section?[0], reader));
             all.push(match discovery {
                 Ok(discovery) => missing.map_or(discovery, |setting| Discovery::Unsupported { key: format!("{setting} in {key}") }),
-                Err(error) if reader.skips_invalid_discovery => {
+                Err(error) if reader.is_lenient => {
                     reader.warn(error.line, &format!("this entry of {key} is invalid, so it finds nothing: {}", error.cause));
                     Discovery::Unsupported { key: format!("the invalid entry of {key} in line {}", item.line) }
                 }

@@ -29,28 +29,26 @@ pub struct Global {
     /// Whether `scrape_protocols` is set. Otherwise the protocols depend on `scrape_native_histograms`.
     has_protocols: bool,
     pub(super) external_labels_line: u64,
-    /// Whether `remote_write` is read.
-    pub(super) forwards: bool,
     /// Whether `sigv4` of an Alertmanager is read.
     pub signs_alerts: bool,
-    /// Whether an invalid entry of the operator's Consul, EC2 or Docker discovery is only a warning.
-    pub(super) skips_invalid_discovery: bool,
+    /// Whether an invalid entry of `remote_write`, or of the operator's Consul, EC2 or Docker discovery, is only a warning. Earlier versions
+    /// started with such files.
+    pub is_lenient: bool,
 }
 
 impl Global {
-    /// Returns the defaults of `--prometheus-compat`, with the feature flags `native-histograms` and `extra-scrape-metrics` of Prometheus.
+    /// Returns the defaults with the feature flags `native-histograms` and `extra-scrape-metrics` of Prometheus.
     #[must_use]
     pub fn with_features(native_histograms: bool, extra_scrape_metrics: bool) -> Self {
-        let mut global = Self { forwards: true, ..Self::default() };
+        let mut global = Self::default();
         (global.job.samples.native_histograms, global.job.samples.extra_scrape_metrics) = (native_histograms, extra_scrape_metrics);
         global
     }
 
-    /// Returns the defaults without `--prometheus-compat`. An invalid entry of Consul, EC2 or Docker discovery then finds nothing, because
-    /// version 0.2.0 accepted files with such entries.
+    /// Returns the defaults of a [lenient](Self::is_lenient) reader.
     #[must_use]
     pub fn lenient() -> Self {
-        Self { skips_invalid_discovery: true, ..Self::default() }
+        Self { is_lenient: true, ..Self::default() }
     }
 
     pub(super) fn overridden_by(&self, section: &Section<'_>, reader: &mut Reader<'_>) -> Result<Self, ConfigError> {

@@ -28,8 +28,8 @@ pub(super) struct Reader<'a> {
     /// A setting without which the current job cannot run.
     pub(super) missing_feature: Option<String>,
     pub(super) purpose: Purpose,
-    /// See [`Global::lenient`](super::Global::lenient).
-    pub(super) skips_invalid_discovery: bool,
+    /// See [`Global::is_lenient`](super::Global::is_lenient).
+    pub(super) is_lenient: bool,
     /// Whether a missing feature stops only the current entry of discovery.
     is_isolated: bool,
 }
@@ -42,7 +42,7 @@ impl<'a> Reader<'a> {
             rule_count: 0,
             missing_feature: None,
             purpose: Purpose::Scraping,
-            skips_invalid_discovery: false,
+            is_lenient: false,
             is_isolated: false,
         }
     }

@@ -27,7 +27,7 @@ pub fn redact(bytes: &[u8]) -> String {
     let Some(document) = yaml::parse(bytes, yaml::Dialect::Configuration).ok().filter(|_| is_valid) else {
         return "# The configuration is invalid, so its secrets cannot be hidden.\n".to_owned();
     };
-    let redactor = Redactor { flow: &SecretFlow::default(), has_invalid_discovery: !is_strictly_valid };
+    let redactor = Redactor { flow: &SecretFlow::default(), has_invalid_entry: !is_strictly_valid };
     print::document(&redactor.value("", &document.root), PRINTED_BYTES_MAX)
         .unwrap_or_else(|| "# The configuration is too large to show.\n".to_owned())
 }
@@ -37,8 +37,8 @@ pub fn redact(bytes: &[u8]) -> String {
 struct Redactor<'a> {
     /// The flow through the relabel rules of the job or the entry that the part belongs to.
     flow: &'a SecretFlow,
-    /// Whether an entry of discovery was skipped. It can have a secret under a misspelled key.
-    has_invalid_discovery: bool,
+    /// Whether an entry of discovery or of `remote_write` was skipped. It can have a secret under a misspelled key.
+    has_invalid_entry: bool,
 }
 
 impl Redactor<'_> {
@@ -83,7 +83,7 @@ impl Redactor<'_> {
             "http_headers" => false,
             "targets" => self.flow.holds_secret("__address__"),
             "metrics_path" => self.flow.holds_secret("__metrics_path__"),
-            _ if self.has_invalid_discovery && discovery::can_be_skipped(key) => true,
+            _ if self.has_invalid_entry && (key == "remote_write" || discovery::can_be_skipped(key)) => true,
             _ => SECRET_SUFFIXES.split_whitespace().any(|suffix| key.ends_with(suffix)),
         }
     }

@@ -1,9 +1,9 @@
 //! Reads the section `remote_write`.
 
-use super::reader::{Purpose, Reader, duration, labels, parsed, sections};
+use super::reader::{Purpose, Reader, duration, labels, parsed, sections_of};
 use super::{Author, Cause, ConfigError, client, expanded_bytes, relabel};
 use crate::LabelSet;
-use crate::destination::{AwsIdentity, Destination, Queue};
+use crate::destination::{AwsIdentity, Destination, Queue, RemoteWrite};
 use crate::http::{HttpClient, Value};
 use crate::job::tenant;
 use std::time::Duration;
@@ -46,7 +46,7 @@ pub fn parse_tenant(bytes: &[u8]) -> Result<(Vec<Destination>, Vec<String>), Con
     let global = file.nested("global", &["external_labels"])?;
     let mut external_labels = global.map(|global| labels(&global, "external_labels", false)).transpose()?.unwrap_or_default();
     external_labels.retain(|_, value| !value.is_empty());
-    let destinations = parse(&file, &external_labels, false, &mut reader)?;
+    let destinations = parse(&file, &external_labels, false, &mut reader)?.destinations;
     file.ensure(!destinations.is_empty(), "remote_write", "remote_write has no entry; to stop forwarding, delete the configuration")?;
     Ok((destinations, reader.into_warnings()))
 }
@@ -56,26 +56,40 @@ pub(super) fn parse(
     external_labels: &LabelSet,
     is_legacy: bool,
     reader: &mut Reader<'_>,
-) -> Result<Vec<Destination>, ConfigError> {
+) -> Result<RemoteWrite, ConfigError> {
     reader.purpose = Purpose::Forwarding;
-    let mut all: Vec<Destination> = Vec::new();
-    for section in sections(file, "remote_write", &KEYS)? {
-        if all.len() == DESTINATIONS_MAX {
-            return Err(Cause::TooMany { what: "entries in remote_write", max: DESTINATIONS_MAX }.at(section.line_of("url")));
-        }
-        let mut new = entry(&section, external_labels, is_legacy, reader)?;
-        if new.name.is_empty() {
-            // Entries can differ in their credentials alone.
-            let earlier = all.iter().filter(|other| other.public_url() == new.public_url()).count();
-            new.name = format!("{:06x}", xxhash_rust::xxh3::xxh3_64_with_seed(new.public_url().as_bytes(), earlier as u64) >> 40);
-        }
-        if all.iter().any(|other| other.name == new.name) {
-            return Err(Cause::Duplicate { what: "remote write configs with job name", name: new.name }.at(section.line_of("name")));
-        }
-        all.push(new);
+    let (mut destinations, mut errors) = (Vec::new(), Vec::new());
+    for item in file.list("remote_write").map_err(|error| errors.push(error.into())).unwrap_or_default() {
+        let read = sections_of(std::slice::from_ref(item), "remote_write", &KEYS)
+            .and_then(|sections| named(entry(&sections[0], external_labels, is_legacy, reader)?, &sections[0], &destinations));
+        reader.missing_feature = None;
+        destinations.extend(read.map_err(|error| errors.push(error)));
     }
     reader.purpose = Purpose::Scraping;
-    Ok(all)
+    let is_partial = !errors.is_empty();
+    for error in errors {
+        if !reader.is_lenient {
+            return Err(error);
+        }
+        reader.warn(error.line, &format!("this entry of remote_write is invalid, so it gets no samples: {}", error.cause));
+    }
+    Ok(RemoteWrite { destinations, is_partial })
+}
+
+/// Gives an entry its default name, and checks that it can follow the `earlier` ones.
+fn named(mut new: Destination, section: &Section<'_>, earlier: &[Destination]) -> Result<Destination, ConfigError> {
+    if earlier.len() == DESTINATIONS_MAX {
+        return Err(Cause::TooMany { what: "entries in remote_write", max: DESTINATIONS_MAX }.at(section.line_of("url")));
+    }
+    if new.name.is_empty() {
+        // Entries can differ in their credentials alone.
+        let twins = earlier.iter().filter(|other| other.public_url() == new.public_url()).count();
+        new.name = format!("{:06x}", xxhash_rust::xxh3::xxh3_64_with_seed(new.public_url().as_bytes(), twins as u64) >> 40);
+    }
+    if earlier.iter().any(|other| other.name == new.name) {
+        return Err(Cause::Duplicate { what: "remote write configs with job name", name: new.name }.at(section.line_of("name")));
+    }
+    Ok(new)
 }
 
 fn entry(section: &Section<'_>, external_labels: &LabelSet, is_legacy: bool, reader: &mut Reader<'_>) -> Result<Destination, ConfigError> {

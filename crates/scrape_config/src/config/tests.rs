@@ -133,7 +133,9 @@ fn redaction_hides_every_secret_and_nothing_else() {
         kubernetes_sd_configs: [{role: pod, api_server: 'https://u:S3@a.test', bearer_token: S3}]\n\
         http_sd_configs: [{url: 'http://a.test/?t=S3', basic_auth: {username: shown5, password: S3}}] # S3\n\
         ovhcloud_sd_configs: [{application_secret: S3, consumer_key: S3}]";
-    let text = redact((with_job(settings) + "remote_write: [{headers: {a: S3}, authorization: {credentials: S3}}]").as_bytes());
+    let text = redact(
+        (with_job(settings) + "remote_write: [{url: 'http://a.test', headers: {a: S3}, authorization: {credentials: S3}}]").as_bytes(),
+    );
     assert!(!text.contains("S3") && (1..=6).all(|n| text.contains(&format!("shown{n}"))), "{text}");
     parse(&text).unwrap();
     assert!(!redact(with_job("pasword: S3").as_bytes()).contains("S3"));
@@ -223,5 +225,23 @@ fn an_invalid_entry_of_consul_ec2_or_docker_is_skipped_only_by_the_lenient_reade
             let shown = redact(text.as_bytes());
             assert!(shown.contains("a:1") && !shown.contains("S3"), "{shown}");
         }
+    }
+}
+
+#[test]
+fn an_invalid_entry_of_remote_write_stops_no_other_under_the_lenient_reader() {
+    let valid = |name: &str| format!("{{name: {name}, url: 'http://a.test'}}");
+    let invalid =
+        ["{url: 'http://a.test', pasword: S3}", "{}", "null", "S3", "{url: 'http://a.test', azuread: {}, queue_config: 1}", &valid("a")];
+    let read = |text: &str, global| Config::parse_with(text.as_bytes(), Author::Operator { directory: Path::new("/") }, global);
+    let sections = invalid.map(|entry| (format!("[{}, {entry}, {}]", valid("a"), valid("b")), "a b"));
+    let others = [(format!("[{}]", ["a", "b", "c", "d", "e"].map(valid).join(", ")), "a b c d"), ("{url: S3}".to_owned(), "")];
+    for (section, expected) in sections.into_iter().chain(others) {
+        let text = format!("remote_write: {section}");
+        assert!(read(&text, Global::default()).is_err() && !redact(text.as_bytes()).contains("S3"), "{text}");
+        let Config { remote_write, warnings, .. } = read(&text, Global::lenient()).unwrap();
+        let usable = remote_write.destinations.iter().filter(|one| one.unsupported.is_none());
+        assert_eq!((usable.map(|one| &*one.name).collect::<Vec<_>>().join(" ").as_str(), remote_write.is_partial), (expected, true));
+        assert!(warnings.concat().contains("line 1: this entry of remote_write is invalid"), "{warnings:?}");
     }
 }

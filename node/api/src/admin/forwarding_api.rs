@@ -143,7 +143,7 @@ async fn abandoned(node: &ApiHandle, workspace: &WorkspaceRecord, command: &Comm
             (forwarding.names(Origin::Api).filter(|name| !names.contains(name)).collect(), Timestamp::MAX, "seek its replacement")
         }
         Command::Seek { name, from_ms } => (vec![name], *from_ms, "seek back"),
-        Command::SetPaused { .. } => Default::default(),
+        Command::SetPaused { .. } | Command::AddDormant { .. } => Default::default(),
     };
     let all = if affected.is_empty() { Vec::new() } else { gather(node.forward(), workspace).await.destinations };
     let warnings = all.into_iter().filter(|one| affected.contains(&&one.name)).filter_map(|one| {

@@ -1,4 +1,4 @@
-//! What `--prometheus-compat` changes in the answers of the read API.
+//! What the answers of the read API take from Prometheus: its version, and the effects of the section `global`.
 
 use crate::ApiHandle;
 use crate::http::error::{ApiError, ErrorType};
@@ -11,7 +11,7 @@ pub(super) const PROMETHEUS_VERSION: &str = "3.14.0";
 
 /// Returns the settings that apply to a read. A read of several workspaces has the defaults.
 pub(super) async fn settings(node: &ApiHandle, workspaces: &Federation) -> Result<Arc<Settings>, ApiError> {
-    match workspaces.only().filter(|_| node.cluster().config().prometheus_compat) {
+    match workspaces.only().filter(|only| only.workspace.record.service.rule_settings.is_some()) {
         Some(only) => {
             settings::of(node.rule_definitions(), &only.workspace).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))
         }

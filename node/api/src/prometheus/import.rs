@@ -167,7 +167,7 @@ fn status(node: &ApiHandle, workspace: &Workspace) -> Result<Response, Failure> 
         "haDeduplication": workspace.record.service.ingest.ha_deduplication,
         "mergesReplicas": true,
         "bodyBytesMax": BODY_BYTES_MAX,
-        "forwards": !workspace.record.service.forwarding.destinations.is_empty(),
+        "forwards": workspace.record.service.forwarding.started().next().is_some(),
         "retentionRules": rules.map(|record| json!({"selector": record.rule.selector, "days": record.rule.days})).collect::<Vec<_>>(),
     })))
 }

@@ -177,12 +177,12 @@ fn unescape(name: &str) -> String {
     out
 }
 
-/// The version of this binary. With `--prometheus-compat`, `version` is that of Prometheus, by which clients choose their queries.
+/// The version of this binary. `version` is that of Prometheus, by which clients choose their queries.
 #[must_use]
-pub fn build_info(build: super::status::Build, prometheus_compat: bool) -> Response {
+pub fn build_info(build: super::status::Build) -> Response {
     let mut success = Success::begin();
     let fields = [
-        ("version", if prometheus_compat { super::compat::PROMETHEUS_VERSION } else { env!("CARGO_PKG_VERSION") }),
+        ("version", super::compat::PROMETHEUS_VERSION),
         ("revision", build.revision),
         ("branch", ""),
         ("buildUser", ""),

@@ -89,6 +89,13 @@ async fn read(node: &ApiHandle, workspace: &Workspace, headers: &HeaderMap, body
     let reservation = Reservation::begin(node.ingest(), workspace, Traffic::of_write(announced_bytes(headers))).await;
     let charge = BodyCharge { claim: reservation.claim(), free_bytes: 0 };
     let body = read_frames(headers, &mut body.into_data_stream(), ReadLimits::REMOTE_WRITE, Some(charge)).await?;
+    // With its external labels, each series would be stored a second time.
+    if headers
+        .get(forward::SOURCE_HEADER)
+        .is_some_and(|token| token == forward::source_token(&node.cluster().meta().get(), &workspace.record.id))
+    {
+        return Err(WriteError::Forbidden { cause: ForbiddenCause::OwnSamples }.into());
+    }
     Ok((body, reservation))
 }
 

@@ -180,7 +180,7 @@ async fn dispatch_prometheus(
         E::Labels => metadata_api::labels(node, workspaces, params).await,
         E::LabelValues => metadata_api::label_values(node, workspaces, part("name"), params).await,
         E::Metadata => family_api::metadata(node, workspaces, params).await,
-        E::BuildInfo => Ok(metadata_api::build_info(node.build(), node.cluster().config().prometheus_compat)),
+        E::BuildInfo => Ok(metadata_api::build_info(node.build())),
         E::QueryExemplars => exemplars_api::query_exemplars(node, workspaces, params).await,
         E::FormatQuery => text_api::format_query(node, params),
         E::ParseQuery => text_api::parse_query(node, params),

@@ -31,9 +31,9 @@ pub(crate) struct CheckConfigArgs {
     /// Check a file for --scrape.sources-file.
     #[arg(long)]
     sources: bool,
-    /// Check the file for nodes that have --prometheus-compat.
+    /// Fail for every invalid entry of `remote_write` or of discovery, as promtool and `flotilla prometheus` do.
     #[arg(long)]
-    prometheus_compat: bool,
+    strict: bool,
     #[command(flatten)]
     features: Features,
 }
@@ -41,7 +41,6 @@ pub(crate) struct CheckConfigArgs {
 /// The findings about one file on the command line.
 #[derive(Default)]
 struct Report {
-    notes: Vec<&'static str>,
     warnings: Vec<String>,
     errors: Vec<String>,
 }
@@ -53,7 +52,6 @@ pub(crate) fn run(args: &CheckConfigArgs, out: &mut dyn Write, errors: &mut dyn 
         writeln!(out, "Checking {}", path.display())?;
         let mut report = Report::default();
         let summary = report.check(path, args);
-        report.notes.iter().try_for_each(|note| writeln!(errors, "  NOTE: {note}"))?;
         report.warnings.iter().try_for_each(|warning| writeln!(errors, "  WARNING: {warning}"))?;
         report.errors.iter().try_for_each(|error| writeln!(errors, "  FAILED: {error}"))?;
         match summary.filter(|_| report.errors.is_empty()) {
@@ -87,11 +85,10 @@ impl Report {
             return Some(format!("{} sources found", sources.sources.len()));
         }
         let author = if args.tenant { Author::Tenant } else { Author::Operator { directory } };
-        let global = if args.prometheus_compat { Global::with_features(false, false) } else { Global::lenient() };
+        let global = if args.strict || args.tenant { Global::default() } else { Global::lenient() };
         let mut config = self.note_in(path.display(), Config::parse_with(&bytes, author, global))?;
         if !args.tenant {
             config.expand_environment(|name| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned()));
-            self.notes.extend(config.needs_compat().into_iter().filter(|_| !args.prometheus_compat));
         }
         self.warnings.append(&mut config.warnings);
         // The files that a tenant names are on the server.

@@ -114,7 +114,8 @@ fn show(Status { destinations }: &Status) -> String {
         vec![escaped(&one.name), state.to_owned(), lag, sent, refused, dropped, escaped(one.url.as_deref().unwrap_or("-"))]
     };
     let mut lines = vec![table(&["NAME", "STATE", "LAG", "SENT", "REFUSED", "DROPPED", "URL"], destinations.iter().map(row))];
-    for DestinationStatus { name, errors, losses, repeats, .. } in destinations {
+    for DestinationStatus { name, errors, losses, repeats, note, .. } in destinations {
+        lines.extend(note.iter().map(|note| escaped(&format!("{name} {note}"))));
         lines.extend(errors.iter().map(|error| escaped(&format!("{name} waits: {error}"))));
         for Loss { cause, first_ms, last_ms, samples, message, .. } in losses {
             let (first, last) = (format_time(*first_ms), format_time(*last_ms));

@@ -14,7 +14,7 @@ fn settings(line: &str) -> String {
 
 #[test]
 fn without_flags_one_node_has_the_port_the_files_and_the_retention_of_prometheus() {
-    let expected = "--auth=off --bootstrap=true --data=data/flotilla --enable-feature= --prometheus-compat=true \
+    let expected = "--auth=off --bootstrap=true --data=data/flotilla --enable-feature= \
                     --scrape.config-file=prometheus.yml --storage.retention=15d --web.cors.origin=read-only --web.listen-address=:9090";
     assert_eq!(settings(""), expected);
     let Translation { replacement, warnings, .. } = translated("").unwrap();

@@ -45,6 +45,9 @@ pub struct Destination {
     pub seeks: u64,
     /// Whether nothing is sent. Samples wait meanwhile.
     pub is_paused: bool,
+    /// Whether it has been paused since [`Command::AddDormant`]. Shards do not know it, so no samples wait.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_dormant: bool,
 }
 
 /// A change of the destinations.
@@ -65,6 +68,11 @@ pub enum Command {
         from_ms: Option<i64>,
         /// Whether new destinations are paused.
         is_paused: bool,
+    },
+    /// Adds the entries of `prometheus.yml` that had no effect before an upgrade. Each starts when it is resumed. From feature level 13 on.
+    AddDormant {
+        /// Their names.
+        names: Vec<String>,
     },
     /// Sends all samples from a time on, and no earlier ones.
     Seek {
@@ -101,6 +109,11 @@ impl Forwarding {
         self.destinations.iter().filter(move |(_, destination)| destination.origin == origin).map(|(name, _)| name)
     }
 
+    /// Returns the destinations for which shards keep a cursor.
+    pub fn started(&self) -> impl Iterator<Item = (&String, &Destination)> {
+        self.destinations.iter().filter(|(_, destination)| !destination.is_dormant)
+    }
+
     /// The caller discards the state after an error.
     pub(crate) fn apply(&mut self, command: Command, now_ms: i64) -> Result<(), Refusal> {
         self.version = (self.version + 1).max(now_ms.unsigned_abs());
@@ -116,20 +129,41 @@ impl Forwarding {
                     self.destinations.insert((*name).clone(), old.clone());
                 }
                 for name in names {
-                    self.version += 1;
-                    let new = Destination { id: self.version, origin, from_ms: from_ms.unwrap_or(now_ms), seeks: 0, is_paused };
-                    if self.destinations.entry(name).or_insert(new).origin != origin {
-                        return Err(Refusal::Taken);
-                    }
+                    self.add(
+                        name,
+                        &Destination { id: 0, origin, from_ms: from_ms.unwrap_or(now_ms), seeks: 0, is_paused, is_dormant: false },
+                    )?;
+                }
+            }
+            Command::AddDormant { names } => {
+                for name in names {
+                    self.add(
+                        name,
+                        &Destination { id: 0, origin: Origin::File, from_ms: now_ms, seeks: 0, is_paused: true, is_dormant: true },
+                    )?;
                 }
             }
             Command::Seek { name, from_ms } => {
                 let destination = self.destinations.get_mut(&name).ok_or(Refusal::NotFound)?;
                 (destination.from_ms, destination.seeks) = (from_ms, destination.seeks + 1);
+                destination.is_dormant = false;
             }
-            Command::SetPaused { name, is_paused } => self.destinations.get_mut(&name).ok_or(Refusal::NotFound)?.is_paused = is_paused,
+            Command::SetPaused { name, is_paused } => {
+                let destination = self.destinations.get_mut(&name).ok_or(Refusal::NotFound)?;
+                destination.is_paused = is_paused;
+                if destination.is_dormant && !is_paused {
+                    (destination.from_ms, destination.is_dormant) = (now_ms, false);
+                }
+            }
         }
         Ok(())
+    }
+
+    /// Adds a destination with the next ID, unless its name exists.
+    fn add(&mut self, name: String, new: &Destination) -> Result<(), Refusal> {
+        self.version += 1;
+        let origin = self.destinations.entry(name).or_insert(Destination { id: self.version, ..*new }).origin;
+        if origin == new.origin { Ok(()) } else { Err(Refusal::Taken) }
     }
 }
 

@@ -79,18 +79,14 @@ impl Settings {
     /// The step of a subquery that names none.
     #[must_use]
     pub fn subquery_step_ms(&self, config: &Config) -> i64 {
-        if config.prometheus_compat {
-            self.evaluation_interval_ms.unwrap_or_else(|| model::time::millis(config.rules.evaluation_interval))
-        } else {
-            promql::QueryParams::instant(0).subquery_step_ms
-        }
+        self.evaluation_interval_ms.unwrap_or_else(|| model::time::millis(config.rules.evaluation_interval))
     }
 
     /// The labels that `/federate` and remote read add to series that lack them.
     #[must_use]
     pub fn exported_labels(&self, config: &Config) -> Labels {
         // Labels that are stored with the samples can be selected like any others.
-        if config.prometheus_compat && !config.scrape.add_external_labels { self.external_labels.clone() } else { Labels::default() }
+        if config.scrape.add_external_labels { Labels::default() } else { self.external_labels.clone() }
     }
 }
 

@@ -108,8 +108,6 @@ pub struct Config {
     pub emergency: EmergencyConfig,
     /// Own metrics in the workspace `system`.
     pub self_metrics: SelfMetricsConfig,
-    /// Whether the node behaves as Prometheus does where the default differs.
-    pub prometheus_compat: bool,
     /// Set if the node runs with the command line of Prometheus.
     pub replacement: Option<Replacement>,
     /// Log lines.

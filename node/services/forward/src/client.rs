@@ -5,7 +5,7 @@ use crate::budget::SharedBudget;
 use crate::metrics::Metrics;
 use crate::response::{Failure, Verdict, classify};
 use crate::settings::{SettingsError, unavailable};
-use crate::{BACKLOG_HEADER, ForwardHandle, encode};
+use crate::{BACKLOG_HEADER, ForwardHandle, SOURCE_HEADER, encode, source_token};
 use alerting::receivers::without_secrets;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
@@ -147,6 +147,7 @@ impl Client {
             };
             headers.insert(CONTENT_ENCODING, HeaderValue::from_static("snappy"));
             headers.insert("x-prometheus-remote-write-version", HeaderValue::from_static(version));
+            headers.insert(SOURCE_HEADER, source_token(&self.node.metadata.view().get(), &self.workspace));
             if is_backlog {
                 headers.insert(BACKLOG_HEADER, HeaderValue::from_static("true"));
             }

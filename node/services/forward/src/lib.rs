@@ -34,3 +34,12 @@ pub use supervisor::run;
 
 /// Marks a request with old samples, which a Flotilla receiver may import.
 pub const BACKLOG_HEADER: &str = "x-flotilla-backlog";
+
+/// Has the [`source_token`] of a request. The receiver recognizes its own samples by it, whichever address or proxy has led to it.
+pub const SOURCE_HEADER: &str = "x-flotilla-source";
+
+/// Identifies a workspace among those of all clusters, and names neither.
+#[must_use]
+pub fn source_token(meta: &meta::MetaState, workspace: &str) -> axum::http::HeaderValue {
+    xxhash_rust::xxh3::xxh3_64(format!("{}/{workspace}", meta.cluster_id.as_deref().unwrap_or_default()).as_bytes()).into()
+}

@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// Why this node cannot send to a destination. Samples wait meanwhile.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SettingsError {
-    #[error("the node lacks --prometheus-compat, or its prometheus.yml lacks this entry of remote_write")]
+    #[error("the node's prometheus.yml lacks this entry of remote_write, or has a mistake in it")]
     NotInFile,
     #[error("the configuration cannot be opened now: {reason}")]
     Unavailable { reason: String },

@@ -6,6 +6,7 @@ use db_client::shards::LedShard;
 use db_client::state::encode;
 use db_client::{CallError, Envelope, Serve, Service};
 use futures::future::{BoxFuture, join_all};
+use meta::MetaState;
 use meta::forwarding::{Destination, Origin};
 use meta::state::WorkspaceRecord;
 use model::time::format_time;
@@ -21,6 +22,8 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the status waits for shards to apply a change, or to elect a leader.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(4);
 const STATUS_POLL: Duration = Duration::from_millis(200);
+const DORMANT: &str =
+    "is paused, because this entry of prometheus.yml had no effect before the upgrade, and starts at the present when resumed";
 
 /// The destinations of a workspace.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -61,6 +64,9 @@ pub struct DestinationStatus {
     /// The latest ranges of samples that it refused when they were repeated. They count as sent.
     #[serde(default)]
     pub repeats: Vec<Loss>,
+    /// Why it is paused, if nobody has asked for that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub note: Option<String>,
 }
 
 /// The series that are held back from a destination.
@@ -163,6 +169,9 @@ pub fn gather<'a>(node: &'a ForwardHandle, workspace: &'a WorkspaceRecord) -> Bo
 }
 
 fn assemble((name, of): (&String, &Destination), all: &[Report], mut missing: BTreeSet<u64>, now_ms: Timestamp) -> DestinationStatus {
+    if of.is_dormant {
+        missing.clear();
+    }
     let all: Vec<&Report> = all.iter().filter(|report| report.destination == of.id && missing.remove(&report.shard)).collect();
     let mut losses: Vec<forward::Loss> = all.iter().flat_map(|report| report.losses.clone()).map(Into::into).collect();
     losses.sort_by_key(|loss| loss.at_ms);
@@ -189,7 +198,21 @@ fn assemble((name, of): (&String, &Destination), all: &[Report], mut missing: BT
         losses: losses.into_iter().map(Into::into).collect(),
         held,
         repeats: repeats.into_iter().map(Into::into).collect(),
+        note: of.is_dormant.then(|| DORMANT.to_owned()),
     }
+}
+
+/// Returns a note for the cluster status for each destination that an upgrade has added.
+#[must_use]
+pub fn notes(meta: &MetaState) -> Vec<String> {
+    let of_workspace = |workspace: &WorkspaceRecord| {
+        let dormant = workspace.service.forwarding.destinations.iter().filter(|(_, one)| one.is_dormant);
+        let id = &workspace.id;
+        let note =
+            |(name, _)| format!("destination {name} {DORMANT}; remove it, or run `flotilla ctl forward resume {name} --workspace {id}`");
+        dormant.map(note).collect::<Vec<_>>()
+    };
+    meta.workspaces.values().flat_map(of_workspace).collect()
 }
 
 /// Asks the nodes of a workspace once. Omits the shards that do not answer, or have not applied the latest seek.

@@ -36,7 +36,7 @@ pub fn run(node: Arc<ForwardHandle>) -> BoxFuture<'static, ()> {
         loop {
             running.retain(|_, ended| !ended.is_cancelled());
             for workspace in meta.newest().workspaces.values() {
-                for (name, destination) in &workspace.service.forwarding.destinations {
+                for (name, destination) in workspace.service.forwarding.started() {
                     // A task ends before the next one of its name starts, because they have the same metrics.
                     running.entry((workspace.id.clone(), name.clone())).or_insert_with(|| {
                         let ended = CancellationToken::new();

@@ -9,6 +9,7 @@
 //! | `read` | From `prometheus.yml` and the files that it names to pools, rule files and settings |
 //! | `sections` | The sections that become settings of the workspace |
 //! | `alertmanagers` | Discovering the Alertmanagers of the file |
+//! | `destinations` | Storing the names of the entries of `remote_write` |
 //! | `dashboards` | Reading the directory of dashboards |
 //! | `workspace` | Creating and marking the workspace |
 //! | `leader` | Applying the file |
@@ -17,6 +18,7 @@
 
 mod alertmanagers;
 pub(crate) mod dashboards;
+mod destinations;
 mod inputs;
 mod leader;
 mod read;
@@ -155,7 +157,7 @@ pub fn dropped_alertmanagers(node: &ScraperHandle, workspace: &str) -> BTreeSet<
 /// Returns the entries of `remote_write` in this node's file, if they apply to `workspace`.
 #[must_use]
 pub fn destinations(node: &ScraperHandle, workspace: &str) -> Option<Arc<[Destination]>> {
-    node.files().state.borrow().config.as_ref().filter(|_| node.local.config().scrape.workspace == workspace)?.remote_write.clone()
+    loaded(node, workspace).map(|config| Arc::clone(&config.remote_write))
 }
 
 /// Returns this node's file, if it is that of `workspace`.

@@ -15,6 +15,7 @@ mod succession;
 
 use axum::http::{HeaderMap, Response};
 use bytes::Bytes;
+use db_client::Metadata;
 use db_client::keys::WorkspaceKeys;
 use forward::status::{DestinationStatus, gather};
 use ingest::write::Source;
@@ -238,13 +239,45 @@ async fn both_protocols_carry_their_headers_exemplars_and_metadata() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn prometheus_yml_sends_only_with_the_compatibility_flag() {
-    for is_compatible in [false, true] {
-        let sender = Sender::start(&[&format!("--prometheus-compat={is_compatible}")], |_, _| status(204)).await;
-        sender.node.set_file("remote_write: [url: 'http://127.0.0.1:1/file']");
+async fn prometheus_yml_sends_and_a_mistake_in_an_entry_keeps_its_backlog() {
+    const ENTRY: &str = "url: 'http://127.0.0.1:1/file'";
+    let sender = Sender::start(&[], |_, _| status(204)).await;
+    for (more, metric, count) in [("", "first", 1), (", tiemout: 1s", "second", 1), (", remote_timeout: 1s", "third", 3)] {
+        sender.node.set_file(&format!("remote_write: [{{{ENTRY}{more}}}]"));
+        sleep(Duration::from_secs(30)).await;
+        sender.node.write([sample(metric, &[], sender.node.now_ms(), 1.0)]).await;
         sleep(Duration::from_secs(20)).await;
-        sender.node.write([sample("m", &[], sender.node.now_ms(), 1.0)]).await;
-        sleep(Duration::from_secs(20)).await;
-        assert_eq!(sender.requests("file").iter().any(|request| request.has("m")), is_compatible);
+        assert_eq!(sender.accepted("file", count).await.len(), count, "{metric}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_entry_that_an_earlier_version_ignored_is_paused_without_trouble_and_resumes_at_the_present() {
+    let sender = Sender::start(&[], |_, _| status(204)).await;
+    let node = &sender.node;
+    let entry = |name: &str| format!("{{name: {name}, url: 'http://127.0.0.1:1/{name}'}}");
+    let notes = || forward::status::notes(&node.services.db.view().get());
+    let write = async |metric| node.write([sample(metric, &[], node.now_ms(), 1.0)]).await;
+    node.set_file(&format!("remote_write: [{}]", entry("old")));
+    sender.status("old", |status| !status.is_paused).await;
+    let removal =
+        Command::Put { origin: Origin::File, names: Vec::new(), configuration: None, author: None, from_ms: None, is_paused: false };
+    let untag = ServiceCommand::Untag { namespace: None, keys: vec!["flotilla:remote_write-applied-by".to_owned()] };
+    sleep(Duration::from_secs(5)).await;
+    node.change(ServiceCommand::Batch { commands: vec![untag, ServiceCommand::Forward { command: Box::new(removal) }] }).await;
+    sender.status("old", |status| status.is_paused).await;
+
+    node.set_file(&format!("remote_write: [{}, {}]", entry("old"), entry("new")));
+    sender.status("new", |status| !status.is_paused).await;
+    write("before").await;
+    sleep(Duration::from_secs(400)).await;
+    let paused = sender.status("old", |status| status.note.is_some()).await;
+    assert_eq!((paused.lag_seconds, paused.errors.len(), sender.requests("old").len()), (Some(0.0), 0, 0));
+    assert_eq!((node.services.forward.troubled(), notes().len()), (forward::Troubled::default(), 1));
+
+    sender.change(Command::SetPaused { name: "old".to_owned(), is_paused: false }).await;
+    sleep(Duration::from_secs(1)).await;
+    write("after").await;
+    assert_eq!(sender.accepted("new", 2).await[..1], sender.accepted("old", 1).await);
+    assert_eq!((sender.status("old", |status| status.sent == 1).await.losses.len(), notes().len()), (0, 0));
 }

@@ -74,3 +74,25 @@ async fn the_backlog_of_an_edge_site_passes_through_a_cluster_to_a_second_region
     assert_eq!(json!([status["sent"], status["losses"]]), json!([1000, []]), "{status}");
     assert_eq!(await_copy(&edge, &Caller::unpooled(&second_node.url), now_ms()).await.len(), 1000);
 }
+
+#[tokio::test]
+async fn a_workspace_refuses_its_own_samples_under_any_address_and_takes_those_of_another() {
+    let (node, sender) = Sender::single().await;
+    crate::support::ctl(&node.url, &["workspace", "create", "--id", "other"]).unwrap();
+    let url: &'static str = node.url.clone().leak();
+    let balancer = serve(move |headers, body| relay(url, headers, body)).await;
+    let own =
+        [("direct", node.url.clone()), ("named", format!("http://localhost:{}/workspaces/default", node.port)), ("balanced", balancer)];
+    let other = ("other", format!("{}/workspaces/other", node.url));
+    let entries: Vec<Value> = own.iter().chain([&other]).map(|(name, url)| destination(name, url, json!({}))).collect();
+    sender
+        .succeed(Method::PUT, FORWARDING, json!({"global": {"external_labels": {"site": "a"}}, "remote_write": entries}).to_string())
+        .await;
+    sender.write_all(floats("f", 1, &[now_ms() + 1])).await;
+    for (name, _) in own {
+        let status = sender.status(name, |status| status["errors"].to_string().contains("is the workspace that sends")).await;
+        assert_eq!(status["sent"], 0);
+    }
+    sender.status("other", |status| status["sent"] == 1).await;
+    assert_eq!(contents(&sender, now_ms()).await.len(), 1);
+}

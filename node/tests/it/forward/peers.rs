@@ -99,7 +99,7 @@ async fn one_prometheus_yml_gives_the_same_labels_from_prometheus_and_flotilla()
     let (dir, target, mocks) = (tempfile::tempdir().unwrap(), Peer::start(), [Mock::healthy().await, Mock::healthy().await]);
     let [theirs, ours] = mocks.each_ref().map(|mock| CONFIG.replace("URL", &mock.url) + &target.jobs(&["app"]));
     let _prometheus = Prometheus::start(&theirs);
-    let _node = Single::start(&[&flag(&write(&dir, "prometheus.yml", &ours)), "--prometheus-compat"]);
+    let _node = Single::start(&[&flag(&write(&dir, "prometheus.yml", &ours))]);
     let [expected, labels] = mocks.map(|mock| mock.await_samples(12).into_iter().map(|(labels, _)| labels).collect::<BTreeSet<_>>());
     assert_eq!(labels, expected);
     assert!(labels.len() == 4 && labels.iter().all(|labels| labels.contains("edge/app")), "{labels:?}");

@@ -37,7 +37,7 @@ alerting: {{alertmanagers: [static_configs: [targets: ['127.0.0.1:{port}']]]}}
 remote_write: [{{name: central, url: '{link}/api/v1/write', send_native_histograms: true}}]
 {jobs}"
     );
-    let (edge, mut node) = start(&dir, &[&flag(&write(&dir, "prometheus.yml", &config)), "--prometheus-compat", "--storage.retention=7d"]);
+    let (edge, mut node) = start(&dir, &[&flag(&write(&dir, "prometheus.yml", &config)), "--storage.retention=7d"]);
     await_sample(&central, "answer", 0).await;
 
     is_up.store(false, Relaxed);

@@ -140,7 +140,7 @@ async fn serve_ignores_the_credentials_of_the_environment() {
     let config = format!("scrape_configs:\n{}{}", ec2(&servers, "ec2", "region: r"), consul(&servers, "consul", ""));
     let file = flag(&write(&servers.dir, "prometheus.yml", &config));
     let mut command = command(&servers, &format!("{KEYS} CONSUL_HTTP_TOKEN=of-env"));
-    let flags = ["--bootstrap", "--prometheus-compat", &file];
+    let flags = ["--bootstrap", &file];
     let node = Node::start_with(&mut command, "127.0.0.1", &servers.dir.path().join("data"), free_ports(2), &flags);
     Listing::when(node.port, "EC2 lacks credentials", |listing| listing.has_problem("there are no credentials"));
     receives(&servers, "/v1/catalog");

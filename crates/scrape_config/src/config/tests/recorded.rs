@@ -38,7 +38,7 @@ fn the_test_files_of_prometheus_get_its_verdicts() {
         let expected = WORDINGS.iter().find(|(part, _)| theirs.contains(part)).map_or(theirs, |(_, ours)| ours);
         let bytes = read(&format!("prometheus-testdata/config/{file}"));
         // The fault of these files is in a section that is not read.
-        let is_in_ignored = ["remote_", "empty_rr_", "empty_rw_", "tracing_", "tsdb_"].iter().any(|prefix| file.starts_with(prefix));
+        let is_in_ignored = ["remote_read", "empty_rr_", "tracing_", "tsdb_"].iter().any(|prefix| file.starts_with(prefix));
         let result = parse(&bytes);
         let agrees = match &result {
             Ok(config) if is_in_ignored => config.warnings.iter().any(|warning| warning.contains("has no effect")),

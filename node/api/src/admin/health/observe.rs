@@ -58,6 +58,7 @@ pub(crate) fn notes(node: &ApiHandle, meta: &MetaState, seen: &Observations) -> 
     let mut notes = backup::health::notes(meta, seen.now_ms);
     notes.extend(rules::emergency::missing_webhook_note(node.cluster().config(), meta));
     notes.extend(layout::notes(meta));
+    notes.extend(forward::status::notes(meta));
     notes.extend(key_files::notes(meta));
     notes.extend(crate::admin::undo_api::notes(meta));
     notes.extend(assess::limit_notes(meta, seen));

@@ -29,7 +29,7 @@ fn check(flags: &[&str], files: &[(&str, &str)]) -> (u8, String) {
 }
 
 const FILES: [(&str, &str); 5] = [
-    ("main.yml", "rule_files: [rules.yml, none/*.yml]\nscrape_config_files: [jobs/*.yml]\nremote_write: [{url: 'http://a.test/'}]\n"),
+    ("main.yml", "rule_files: [rules.yml, none/*.yml]\nscrape_config_files: [jobs/*.yml]\nremote_write: [{url: a.test}]\n"),
     ("rules.yml", "groups: [{name: a, rules: [{record: a, expr: up}]}]"),
     (
         "jobs/a.yml",
@@ -45,12 +45,13 @@ fn the_files_that_a_configuration_names_are_followed() {
     assert_eq!(code, 0, "{output}");
     for expected in [
         "SUCCESS: 1 jobs and 1 rules found",
-        "WARNING: line 3: remote_write has no effect",
+        "WARNING: line 3: this entry of remote_write is invalid",
         "WARNING: jobs/a.yml: line 5: gce_sd_configs is not supported",
         "WARNING: rule_files: no file matches none/*.yml",
     ] {
         assert!(output.contains(expected), "{expected} in {output}");
     }
+    assert_eq!(check(&["--strict"], &FILES).0, 1);
 }
 
 #[test]

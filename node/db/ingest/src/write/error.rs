@@ -125,6 +125,9 @@ pub enum ForbiddenCause {
     /// A series of a backlog is outside the sender's label policy for imports.
     #[error("{0}")]
     Import(Box<ImportError>),
+    /// The workspace has forwarded the request itself.
+    #[error("this destination is the workspace that sends the samples; remove it from remote_write")]
+    OwnSamples,
 }
 
 /// The cause of [`WriteError::Unavailable`].

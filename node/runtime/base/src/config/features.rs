@@ -17,9 +17,9 @@ pub struct QueryFeatures {
     pub use_start_timestamps: bool,
     /// `type-and-unit-labels`: `__type__` and `__unit__` belong to a metric's name.
     pub type_and_unit_labels: bool,
-    /// `native-histograms`: the default of `scrape_native_histograms`, with `--prometheus-compat`.
+    /// `native-histograms`: the default of `scrape_native_histograms`.
     pub native_histograms: bool,
-    /// `extra-scrape-metrics`: the default of `extra_scrape_metrics`, with `--prometheus-compat`.
+    /// `extra-scrape-metrics`: the default of `extra_scrape_metrics`.
     pub extra_scrape_metrics: bool,
 }
 

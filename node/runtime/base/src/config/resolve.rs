@@ -225,7 +225,6 @@ fn read(reader: &mut Reader<'_>) -> Config {
         backup: super::backup::read(reader, &aws),
         cold: super::cold::read(reader, &aws),
         aws,
-        prometheus_compat: reader.read(&s::COMPAT_PROMETHEUS, value::boolean),
         replacement: None,
         log: LogConfig { level: reader.read(&s::LOG_LEVEL, LogLevel::parse), format: reader.read(&s::LOG_FORMAT, LogFormat::parse) },
         tracing: super::spans::read(reader),

@@ -2,14 +2,13 @@
 
 use super::read::Loaded;
 use super::sections::Section;
-use super::{Applied, OWNER, reload, workspace};
+use super::{Applied, OWNER, destinations, reload, workspace};
 use crate::definitions::{DefinitionStream, Definitions, Problem};
 use crate::owned_rules::{self, ChangeError, change, is_owned, newest_record, problem};
 use crate::{ScraperHandle, metrics};
 use base::config::Address;
 use futures::{FutureExt, StreamExt, future, stream};
 use meta::MetaState;
-use meta::forwarding::{Command, Origin};
 use meta::service::ServiceCommand;
 use meta::state::WorkspaceRecord;
 use std::collections::BTreeSet;
@@ -118,9 +117,9 @@ async fn store_changes(node: &ScraperHandle, workspace: &str) {
     loop {
         let (state, newest) = (states.borrow_and_update().clone(), meta.newest());
         let record = newest.workspaces.get(workspace).map(|record| (record.tags.clone(), record.service.clone()));
-        let current = Some((state.generation, record));
+        let current = Some((state.generation, newest.level, record));
         if let Some(config) = state.config.filter(|_| current != stored) {
-            let failure = Box::pin(store_destinations(node, workspace, &config, state.loaded_ms)).await.err();
+            let failure = Box::pin(destinations::store(node, workspace, &config, state.loaded_ms)).await.err();
             let mut problems = store(node, workspace, &config).await;
             problems.extend(failure.map(|error| problem("remote_write", error)));
             log_new(&problems, &node.files().applied.borrow().problems);
@@ -165,30 +164,6 @@ async fn store(node: &ScraperHandle, workspace: &str, config: &Loaded) -> Vec<Pr
     failure.into_iter().chain(rules).collect()
 }
 
-/// A new destination starts at `loaded_ms`, so that it gets the first scrapes of the same file.
-async fn store_destinations(node: &ScraperHandle, workspace: &str, config: &Loaded, loaded_ms: i64) -> Result<(), ChangeError> {
-    // Removing the destinations of other nodes would discard their backlog.
-    let Some(destinations) = &config.remote_write else { return Ok(()) };
-    let names: BTreeSet<String> = destinations.iter().map(|destination| destination.name.clone()).collect();
-    let known =
-        node.metadata.view().workspace(workspace).map(|known| known.record.service.forwarding.names(Origin::File).cloned().collect());
-    let Some(known) = known.filter(|known: &BTreeSet<String>| *known != names) else { return Ok(()) };
-    check_replacement(&known, &names)?;
-    let (names, from_ms) = (names.into_iter().collect(), Some(loaded_ms));
-    let command = Box::new(Command::Put { origin: Origin::File, names, configuration: None, author: None, from_ms, is_paused: false });
-    change(node, workspace, ServiceCommand::Forward { command }).await
-}
-
-/// Refuses an edit that does not show which new destination continues which backlog.
-fn check_replacement(old: &BTreeSet<String>, new: &BTreeSet<String>) -> Result<(), ChangeError> {
-    let removed: Vec<&str> = old.difference(new).map(String::as_str).collect();
-    if removed.len() * new.difference(old).count() <= 1 {
-        return Ok(());
-    }
-    let remedy = "set name to the old name to keep a backlog, or remove the old entries in an edit of their own";
-    Err(ChangeError::Refused { reason: format!("it is not clear which entries replace {}; {remedy}", removed.join(" and ")) })
-}
-
 /// Keeps the pools while another node may have the file, and never removes rules or settings.
 async fn lead_without_file(node: &Arc<ScraperHandle>, id: &str, sender: &watch::Sender<Definitions>) {
     let mut meta = node.metadata.view().watch();
@@ -231,7 +206,7 @@ async fn survey(node: &Arc<ScraperHandle>, record: &WorkspaceRecord) -> Definiti
         problems.push(problem(SETTING, message));
     } else {
         tracing::warn!(workspace = record.id, "no node has {SETTING} for the workspace any more, so its jobs have stopped");
-        let untag = ServiceCommand::Untag { namespace: None, keys: vec![workspace::TAG.to_owned()] };
+        let untag = ServiceCommand::Untag { namespace: None, keys: workspace::marks().into_keys().collect() };
         problems.extend(change(node, &record.id, untag).await.err().map(|error| problem(SETTING, error)));
     }
     Definitions { pools: Some(Vec::new()), is_partial: false, problems }
@@ -246,13 +221,5 @@ mod tests {
         assert!(!has_several_hosts(["127.0.0.1:1", "127.0.0.2:2", "localhost:3"].into_iter()));
         assert!(!has_several_hosts(["192.0.2.1:1", "192.0.2.1:2"].into_iter()));
         assert!(has_several_hosts(["a.example:1", "b.example:1"].into_iter()));
-    }
-
-    #[test]
-    fn destinations_are_replaced_one_at_a_time() {
-        let names = |text: &str| text.split_whitespace().map(str::to_owned).collect();
-        for (new, is_clear) in [("", true), ("a c", true), ("a b c d", true), ("c d", false), ("c", false), ("a c d", false)] {
-            assert_eq!(check_replacement(&names("a b"), &names(new)).is_ok(), is_clear, "{new}");
-        }
     }
 }

@@ -27,8 +27,9 @@ pub(super) struct Loaded {
     pub(super) rule_files: BTreeMap<String, Vec<u8>>,
     pub(super) sections: Sections,
     pub(super) alerting: Arc<Alerting>,
-    /// `None` if the file has entries, and the node lacks `--prometheus-compat`.
-    pub(super) remote_write: Option<Arc<[Destination]>>,
+    pub(super) remote_write: Arc<[Destination]>,
+    /// Whether `remote_write` lacks invalid entries.
+    pub(super) is_remote_write_partial: bool,
     pub(super) warnings: Vec<Problem>,
     /// The jobs and the entries of `alerting.alertmanagers` that have a static target on a loopback address.
     pub(super) loopback_jobs: Vec<String>,
@@ -59,20 +60,14 @@ pub(super) fn config(path: &Path, node: &NodeConfig, inputs: &mut Inputs) -> Res
     check_workspace(&node.scrape.workspace).map_err(|error| FileError::new(path, format_args!("--scrape.workspace: {error}")))?;
     let (bytes, directory) = (inputs.read(path)?, directory_of(path)?);
     let QueryFeatures { native_histograms, extra_scrape_metrics, .. } = node.query.features;
-    let mut global =
-        if node.prometheus_compat { Global::with_features(native_histograms, extra_scrape_metrics) } else { Global::lenient() };
+    let mut global = Global::with_features(native_histograms, extra_scrape_metrics);
+    global.is_lenient = node.replacement.is_none();
     global.signs_alerts = node.replacement.is_some();
     let config = Config::parse_with(&bytes, Author::Operator { directory: &directory }, global);
     let mut config = config.map_err(|error| FileError::new(path, error))?;
     config.expand_environment(|name| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned()));
     if node.is_trial() {
-        config.remote_write = Some(Vec::new());
-    }
-    if !node.prometheus_compat {
-        let features = "without --prometheus-compat, the features native-histograms and extra-scrape-metrics have no effect";
-        for note in config.needs_compat().into_iter().chain((native_histograms || extra_scrape_metrics).then_some(features)) {
-            tracing::info!("{note}");
-        }
+        config.remote_write.destinations.clear();
     }
     let mut warnings: Vec<Problem> = config.warnings.drain(..).map(|warning| problem(path.display(), warning)).collect();
     for file in matches(&config.scrape_config_files, inputs, &mut warnings)? {
@@ -83,7 +78,7 @@ pub(super) fn config(path: &Path, node: &NodeConfig, inputs: &mut Inputs) -> Res
     let mut parts: BTreeSet<String> = sections.present().map(|section| section.name().to_owned()).collect();
     parts.extend(config.jobs.iter().map(|job| format!("job {}", job.name)));
     parts.extend(config.alerting.named().map(|(name, _)| name));
-    parts.extend(config.remote_write.iter().flatten().map(|destination| format!("remote_write {}", destination.name)));
+    parts.extend(config.remote_write.destinations.iter().map(|destination| format!("remote_write {}", destination.name)));
     let mut rule_files = BTreeMap::new();
     for file in matches(&config.rule_files, inputs, &mut warnings)? {
         let (name, content) = (file.strip_prefix(&directory).unwrap_or(&file).to_string_lossy().into_owned(), inputs.read(&file)?);
@@ -101,8 +96,20 @@ pub(super) fn config(path: &Path, node: &NodeConfig, inputs: &mut Inputs) -> Res
     };
     let pools = config.jobs.into_iter().map(pool).collect();
     let (alerting, redacted) = (Arc::new(config.alerting), scrape_config::config::redact(&bytes).into());
-    let remote_write = config.remote_write.map(Into::into);
-    Ok(Loaded { pools, rule_files, sections, alerting, remote_write, warnings, loopback_jobs, parts, redacted, digest: inputs.digest() })
+    let (remote_write, is_remote_write_partial) = (config.remote_write.destinations.into(), config.remote_write.is_partial);
+    Ok(Loaded {
+        pools,
+        rule_files,
+        sections,
+        alerting,
+        remote_write,
+        is_remote_write_partial,
+        warnings,
+        loopback_jobs,
+        parts,
+        redacted,
+        digest: inputs.digest(),
+    })
 }
 
 fn check_workspace(id: &str) -> Result<(), chosen::InvalidId> {

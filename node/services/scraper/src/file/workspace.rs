@@ -7,16 +7,29 @@ use meta::service::ServiceCommand;
 use meta::state::{Limits, WorkspaceRecord};
 use meta::{MetaCommand, MetaState, chosen};
 use rand::RngExt;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Marks a workspace for which a node has had a file.
 pub(super) const TAG: &str = "flotilla:scrape-applied-by";
+/// Accompanies [`TAG`] from version 0.6.0 on, which always applies `remote_write`.
+const FORWARDING_TAG: &str = "flotilla:remote_write-applied-by";
 const POLL: Duration = Duration::from_millis(500);
 /// So many attempts fail before the cause is logged. The first ones meet a cluster that is starting, or another node's attempt.
 const QUIET_FAILURES: u32 = 20;
 
 pub(super) fn is_marked(workspace: &WorkspaceRecord) -> bool {
     workspace.tags.contains_key(TAG)
+}
+
+/// Whether a version that could ignore `remote_write` has marked the workspace.
+pub(super) fn is_of_earlier_version(workspace: &WorkspaceRecord) -> bool {
+    is_marked(workspace) && !workspace.tags.contains_key(FORWARDING_TAG)
+}
+
+/// The tags that mark a workspace.
+pub(super) fn marks() -> BTreeMap<String, String> {
+    [TAG, FORWARDING_TAG].map(|tag| (tag.to_owned(), OWNER.to_owned())).into()
 }
 
 /// Runs until dropped, unless this node has no configuration file.
@@ -49,7 +62,7 @@ async fn step(node: &ScraperHandle, id: &str, limits: Limits, is_due: impl Fn(&M
         return Ok(());
     }
     if meta.workspaces.contains_key(id) {
-        return change(node, id, ServiceCommand::Tag { namespace: None, tags: [(TAG.to_owned(), OWNER.to_owned())].into() }).await;
+        return change(node, id, ServiceCommand::Tag { namespace: None, tags: marks() }).await;
     }
     // The cluster creates `default` itself, and a generated ID is never used again.
     chosen::check(id).map_err(|_| ChangeError::NoWorkspace { id: id.to_owned() })?;

@@ -21,7 +21,7 @@ pub(super) fn due(shard: &Shard, meta: &MetaState, workspace: &WorkspaceRecord) 
     }
     let forwarding = &workspace.service.forwarding;
     if shard.forwarding_version() < forwarding.version {
-        let starts = forwarding.destinations.values().map(|one| Start { id: one.id, seeks: one.seeks, from_ms: one.from_ms }).collect();
+        let starts = forwarding.started().map(|(_, one)| Start { id: one.id, seeks: one.seeks, from_ms: one.from_ms }).collect();
         return Some(entry::forward(&ForwardEntry::Destinations { version: forwarding.version, starts }));
     }
     // A higher version in the shard means that this node's metadata is outdated.

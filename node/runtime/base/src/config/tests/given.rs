@@ -108,7 +108,6 @@ pub(super) const GIVEN: &[(&str, &str)] = &[
     ("cold.virtual_hosted", "true"),
     ("cold.gcs_key_file", "/key.json"),
     ("cold.timeout", "5s"),
-    ("compat.prometheus", "true"),
     ("log.level", "warn"),
     ("log.format", "json"),
     ("log.slow_requests", "1s"),

@@ -39,7 +39,7 @@ fn spellings_and_sources_of_one_value_have_one_hash() {
         ["--storage.retention=1d", "--storage.retention=24h"],
         ["--cold.after=off", "--cold.after=0"],
         ["--query.max-length=1MiB", "--query.max-length=1048576"],
-        ["--prometheus-compat", "--prometheus-compat=on"],
+        ["--scrape.add-external-labels", "--scrape.add-external-labels=on"],
         ["--backup.url=file:///b", "--backup.url=file:///b/"],
         ["--egress.deny=10.0.0.0/8,192.0.2.0/24", "--egress.deny=192.0.2.0/24,10.0.0.0/8"],
         ["--scrape.config-file=/a.yml", "--scrape.config-file=/b.yml"],
