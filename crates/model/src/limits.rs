@@ -9,11 +9,7 @@ pub const REMOTE_WRITE_DECODED_BYTES_MAX: usize = 64 << 20;
 /// Time a client has to deliver a request body.
 pub const REQUEST_BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Labels of one series.
-pub const LABELS_PER_SERIES_MAX: usize = 150;
-/// Bytes of a label name.
-pub const LABEL_NAME_BYTES_MAX: usize = 1024;
-/// Bytes of a label value.
-pub const LABEL_VALUE_BYTES_MAX: usize = 2048;
+pub const LABELS_PER_SERIES_MAX: usize = 1024;
 /// Bytes of all names and values of one series.
 pub const LABELS_BYTES_MAX: usize = 32 << 10;
 /// How far ahead of cluster time a sample may be.

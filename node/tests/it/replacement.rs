@@ -113,13 +113,18 @@ fn a_damaged_block_or_log_or_a_refused_series_holds_up_no_other_and_the_status_k
     const WARNING: &str = "samples were damaged or refused";
     let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(2));
     let (source, tsdb) = (Single::start(&[]), dir.path().join("data"));
-    let limit = |url: &str| ctl(url, &["limits", "default", "--set", "max_label_value_length=4000"]).unwrap();
-    limit(&source.url);
+    let limit = |url: &str, bytes: u32| ctl(url, &["limits", "default", "--set", &format!("max_label_value_length={bytes}")]).unwrap();
     let [earlier, later] = [9, 3].map(|days| now_ms() - days * DAY_MS);
     let history = write(&dir, "history.txt", &format!("old 1 {earlier}\nold 2 {later}\nold{{a=\"{}\"}} 4 {later}\n", "x".repeat(3000)));
     run(flotilla().args(["tool", "import", "--url", &source.url]).arg(history)).unwrap();
-    run(flotilla().args(["tool", "export", "--url", &source.url, "--start=10d", "--output"]).arg(&tsdb)).unwrap();
     write(&dir, "prometheus.yml", GLOBAL);
+    let mut empty = Node::prometheus(dir.path(), port, &["--auth=off"]);
+    limit(&empty.url, 2000);
+    empty.stop();
+    run(flotilla().args(["tool", "export", "--url", &source.url, "--start=10d", "--output"]).arg(dir.path().join("blocks"))).unwrap();
+    for block in fs::read_dir(dir.path().join("blocks")).unwrap().map(Result::unwrap) {
+        fs::rename(block.path(), tsdb.join(block.file_name())).unwrap();
+    }
     let start = |sum: &str, has_warning: bool| {
         let node = Node::prometheus(dir.path(), port, &["--auth=off"]);
         eventually("the samples are imported", || (value(port, "sum(sum_over_time(old[1y]))") == sum).then_some(()));
@@ -130,7 +135,7 @@ fn a_damaged_block_or_log_or_a_refused_series_holds_up_no_other_and_the_status_k
     start("3", true).stop();
     let mut node = start("3", true);
     assert!(!node.log().contains("importing the blocks"));
-    limit(&node.url);
+    limit(&node.url, 0);
     node.stop();
 
     let damaged = tsdb.join("01ARZ3NDEKTSV4RRFFQ69G5FAV");

@@ -37,7 +37,7 @@ pub(crate) struct TestRulesArgs {
     /// Run only the tests whose name contains a match of this regular expression. Can be repeated.
     #[arg(long, value_name = "REGEX", value_parser = Search::new)]
     run: Vec<Search>,
-    /// Accept results of rules that exceed the default limits of a workspace, for workspaces that have higher ones.
+    /// Accept results of rules that are older than the default late window, for workspaces that have a longer one.
     #[arg(long)]
     ignore_limits: bool,
     #[command(flatten)]

@@ -9,7 +9,7 @@ use crate::decode::LabelBytes;
 use base::scope::is_reserved_label;
 use meta::quotas::{LABELS_KEPT_MAX, Quotas};
 use model::labels::{METRIC_NAME, is_plain_label_name, quote};
-use model::limits::{LABEL_NAME_BYTES_MAX, LABEL_VALUE_BYTES_MAX, LABELS_BYTES_MAX, LABELS_PER_SERIES_MAX};
+use model::limits::{LABELS_BYTES_MAX, LABELS_PER_SERIES_MAX};
 use model::{Sample, Timestamp};
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -18,6 +18,8 @@ use std::fmt::Write;
 const SERIES_TEXT_BYTES_MAX: usize = 1024;
 /// Characters of a name, value or metric in an error.
 const QUOTED_CHARS_MAX: usize = 200;
+/// The default of [`AdmitLimits::shortened_value_bytes`]. It is part of stored series and must not change.
+const SHORTENED_VALUE_BYTES: usize = 2048;
 
 /// What a workspace admits.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +30,8 @@ pub struct AdmitLimits {
     pub label_name_bytes: usize,
     /// Bytes of a label value.
     pub label_value_bytes: usize,
+    /// Bytes to which a value from an OTLP resource or scope is shortened.
+    pub shortened_value_bytes: usize,
     /// Bytes of all names and values of a series.
     pub labels_bytes: usize,
     /// The oldest timestamp (milliseconds) that retention and the first generation leave.
@@ -37,13 +41,14 @@ pub struct AdmitLimits {
 }
 
 impl AdmitLimits {
-    /// The defaults of `model::limits`, with nothing too old.
+    /// The bounds of `model::limits`, with nothing too old. Prometheus has no limits by default, so there are no lower ones.
     #[must_use]
     pub fn new(oldest_ms: Timestamp) -> Self {
         Self {
             labels: LABELS_PER_SERIES_MAX,
-            label_name_bytes: LABEL_NAME_BYTES_MAX,
-            label_value_bytes: LABEL_VALUE_BYTES_MAX,
+            label_name_bytes: LABELS_BYTES_MAX,
+            label_value_bytes: LABELS_BYTES_MAX,
+            shortened_value_bytes: SHORTENED_VALUE_BYTES,
             labels_bytes: LABELS_BYTES_MAX,
             oldest_ms,
             allows_tenant_id: false,
@@ -59,6 +64,7 @@ impl AdmitLimits {
             labels: or(quotas.max_label_names_per_series, built_in.labels),
             label_name_bytes: or(quotas.max_label_name_length, built_in.label_name_bytes),
             label_value_bytes: or(quotas.max_label_value_length, built_in.label_value_bytes),
+            shortened_value_bytes: or(quotas.max_label_value_length, built_in.shortened_value_bytes),
             ..built_in
         }
     }

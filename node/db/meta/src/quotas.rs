@@ -2,12 +2,12 @@
 
 use super::MetaResponse;
 use super::state::MetaState;
-use model::limits::LABELS_BYTES_MAX;
+use model::limits::{LABELS_BYTES_MAX, LABELS_PER_SERIES_MAX};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 /// Labels of one series that are looked at; a workspace's limit cannot pass it.
-pub const LABELS_KEPT_MAX: usize = 1024;
+pub const LABELS_KEPT_MAX: usize = LABELS_PER_SERIES_MAX;
 /// Samples or queries a second that a limit may be at most; up to here it is told exactly to the thousandth.
 const RATE_MAX: f64 = 1e12;
 /// The default of `max_imported_series_per_day`: a year of a workspace with 250,000 series, all of which are replaced every day.

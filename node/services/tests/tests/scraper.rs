@@ -74,3 +74,21 @@ async fn a_job_over_its_target_limit_is_down_and_a_warning_and_an_unsupported_me
     configure(&node, &THREE, "  nomad_sd_configs: [{server: '127.0.0.1:1'}]\n");
     node.until("up == 1", 3).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn long_and_many_labels_are_scraped_and_a_series_beyond_the_bounds_is_reported() {
+    let node = TestNode::start(&[]).await;
+    let many = (0..1000).map(|n| format!("l{n}=\"v\"")).collect::<Vec<_>>().join(",");
+    let (long, huge) = ("x".repeat(3000), "x".repeat(40_000));
+    let bytes = bytes::Bytes::from(format!("kept{{a=\"{long}\"}} 1\nkept{{{long}=\"a\"}} 1\nkept{{{many}}} 1\nlost{{a=\"{huge}\"}} 1\n"));
+    let body = move || Body { bytes: bytes.clone(), protocol: Protocol::Text0 };
+    node.services.scraper.fetcher().intercept(Arc::new(move |_| Box::pin(std::future::ready(Ok(body())))));
+    configure(&node, &THREE[..1], "");
+    node.until("kept", 3).await;
+    let write_error = async || {
+        let mut status = gather(&node.services.scraper, WORKSPACE, &Filter { active: true, ..Filter::default() }).await.ok()?;
+        status.pools[0].active[0].last.take()?.write_error
+    };
+    let error = eventually("the target has a write error", write_error).await;
+    assert!(error.contains("(actual: 40000, limit: 32768) metric: \"lost"), "{error}");
+}

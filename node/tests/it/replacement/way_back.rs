@@ -60,7 +60,7 @@ async fn the_way_back_is_refused_while_only_the_log_of_prometheus_has_some_sampl
     let port = free_ports(3);
     write(&dir, "prometheus.yml", "");
     let mut prometheus = real_prometheus(&dir, port + 2, &["--web.enable-remote-write-receiver"]);
-    let too_long = series(&[("__name__", "m"), ("a", &"x".repeat(20_000))], &[(now_ms(), 1.0)]);
+    let too_long = series(&[("__name__", "m"), ("a", &"x".repeat(40_000))], &[(now_ms(), 1.0)]);
     Caller::unpooled(&prometheus.url).store(0, vec![too_long]).await;
     prometheus.stop();
     let node = Node::prometheus(dir.path(), port, &[]);

@@ -50,7 +50,7 @@ fn files_as_people_save_them(tool: &Tool) {
 
 fn problems_are_named(tool: &Tool) {
     let (t, old) = (midnight(2), midnight(400));
-    let long = "x".repeat(3000);
+    let long = "x".repeat(40_000);
     let text = format!("p 1 {t}\np 2 {t}\np 3 {old}\np 4 {t}000\np{{a=b}} 5 {t}\np 6\np{{a=\"{long}\"}} 7 {t}\n");
     fs::write(tool.path("bad.txt"), text).unwrap();
     let line = "bad.txt: line 5: expected a value in double quotes at column 5";

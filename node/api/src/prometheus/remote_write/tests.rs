@@ -28,7 +28,7 @@ fn judge(headers: &[(&str, &str)], body: &[u8]) -> Result<(), RemoteWriteError> 
     let version = check_headers(&headers.iter().map(header).collect::<HeaderMap>())?;
     let generation = Generation { generation: 1, rev: 1, from_ms: i64::MIN, shards: vec![ShardId(7), ShardId(8)] };
     let generations = GenerationList::new(vec![generation]).unwrap();
-    let admit = AdmitLimits::new(NOW_MS - RETENTION_MS);
+    let admit = AdmitLimits { labels: 150, label_name_bytes: 1024, label_value_bytes: 2048, ..AdmitLimits::new(NOW_MS - RETENTION_MS) };
     let rules = SplitRules::new(&admit, &generations, 1);
     let request = Splitter::default().split(version, body, &BodyLimits::default(), &rules).map_err(Refused::from)?;
     if request.rejected.is_empty() { Ok(()) } else { Err(Refused::Rejected { cause: RejectedCause::Series(request.rejected) }.into()) }

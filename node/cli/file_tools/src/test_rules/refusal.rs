@@ -4,7 +4,7 @@ use alerting::rules::{Sample, SampleValue};
 use base::config::settings::LIMITS_LATE_WINDOW;
 use base::scope::is_reserved_label;
 use model::histogram::HistogramError;
-use model::limits::{LABEL_NAME_BYTES_MAX, LABEL_VALUE_BYTES_MAX, LABELS_BYTES_MAX, LABELS_PER_SERIES_MAX};
+use model::limits::{LABELS_BYTES_MAX, LABELS_PER_SERIES_MAX};
 use model::time::parse_duration;
 
 #[derive(Debug, thiserror::Error)]
@@ -19,8 +19,8 @@ pub(super) enum Refusal {
     Reserved { name: String },
     #[error("labels size bytes exceeded (actual: {actual}, limit: {LABELS_BYTES_MAX})")]
     LabelsTooLong { actual: usize },
-    #[error("{what} (actual: {actual}, default limit: {limit}, see --ignore-limits)")]
-    Limit { what: &'static str, actual: usize, limit: usize },
+    #[error("series has too many labels (actual: {actual}, limit: {LABELS_PER_SERIES_MAX})")]
+    TooManyLabels { actual: usize },
     #[error("too old sample (query_offset is not within the default late window of {}, see --ignore-limits)", LIMITS_LATE_WINDOW.default)]
     TooOld,
 }
@@ -37,18 +37,10 @@ pub(super) fn check(Sample { labels, value }: &Sample, age_ms: i64, ignores_limi
     if actual > LABELS_BYTES_MAX {
         return Err(Refusal::LabelsTooLong { actual });
     }
-    if ignores_limits {
-        return Ok(());
+    if labels.len() > LABELS_PER_SERIES_MAX {
+        return Err(Refusal::TooManyLabels { actual: labels.len() });
     }
-    let limits = [
-        ("series has too many labels", labels.len(), LABELS_PER_SERIES_MAX),
-        ("label name too long", labels.iter().map(|(name, _)| name.len()).max().unwrap_or(0), LABEL_NAME_BYTES_MAX),
-        ("label value too long", labels.iter().map(|(_, value)| value.len()).max().unwrap_or(0), LABEL_VALUE_BYTES_MAX),
-    ];
-    if let Some((what, actual, limit)) = limits.into_iter().find(|(_, actual, limit)| actual > limit) {
-        return Err(Refusal::Limit { what, actual, limit });
-    }
-    if age_ms > 0 && parse_duration(LIMITS_LATE_WINDOW.default).is_ok_and(|window_ms| age_ms >= window_ms) {
+    if !ignores_limits && age_ms > 0 && parse_duration(LIMITS_LATE_WINDOW.default).is_ok_and(|window_ms| age_ms >= window_ms) {
         return Err(Refusal::TooOld);
     }
     Ok(())

@@ -243,12 +243,11 @@ fn test_of_writes(directory: &Path, groups: &str) -> PathBuf {
 #[test]
 fn results_that_only_a_node_refuses_fail_too() {
     let directory = tempfile::tempdir().unwrap();
-    let many: String = (0..150).map(|n| format!("l{n}: a, ")).collect();
+    let many: String = (0..1024).map(|n| format!("l{n}: a, ")).collect();
     for (fields, error, code_without_limits) in [
         ("labels: {__tenant_id__: a}".to_owned(), "reserved label __tenant_id__", 1),
-        (format!("labels: {{a: {}}}", "x".repeat(2049)), "label value too long", 0),
         (format!("labels: {{a: {}}}", "x".repeat(40_000)), "labels size bytes exceeded", 1),
-        (format!("labels: {{{many}}}"), "too many labels", 0),
+        (format!("labels: {{{many}}}"), "too many labels", 1),
         ("query_offset: 4h".to_owned(), "too old sample", 0),
     ] {
         let file = test_of_writes(directory.path(), &format!("{{name: a, {fields}, rules: [{{alert: A, expr: vector(1)}}]}}"));

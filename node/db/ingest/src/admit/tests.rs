@@ -5,10 +5,14 @@ fn admit(pairs: &[(&str, &str)]) -> Result<Vec<(String, String)>, String> {
     admit_bytes(&bytes)
 }
 
+fn chosen_limits() -> AdmitLimits {
+    AdmitLimits { labels: 150, label_name_bytes: 1024, label_value_bytes: 2048, ..AdmitLimits::new(0) }
+}
+
 fn admit_bytes(pairs: &[LabelBytes<'_>]) -> Result<Vec<(String, String)>, String> {
     let mut labels = pairs.to_vec();
     let owned = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
-    match admit_labels(&mut labels, pairs.len(), &AdmitLimits::new(0)) {
+    match admit_labels(&mut labels, pairs.len(), &chosen_limits()) {
         Ok(()) => Ok(labels.iter().map(|(n, v)| (owned(n), owned(v))).collect()),
         Err(refusal) => Err(refusal.text(&labels)),
     }
@@ -55,7 +59,7 @@ fn bytes_that_are_not_text_are_refused() {
 
 #[test]
 fn limits_hold_at_their_edge() {
-    let limits = AdmitLimits::new(0);
+    let limits = chosen_limits();
     let named: Vec<String> = (0..limits.labels).map(|i| format!("l{i:04}")).collect();
     let mut pairs: Vec<(&str, &str)> = named.iter().map(|n| (n.as_str(), "v")).collect();
     pairs[0] = ("__name__", "up");

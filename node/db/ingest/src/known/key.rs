@@ -17,9 +17,17 @@ pub struct Key {
 
 impl Key {
     fn seed(hash_key: u64, limits: &AdmitLimits, rules: u64) -> u64 {
-        let AdmitLimits { labels, label_name_bytes, label_value_bytes, labels_bytes, oldest_ms: _, allows_tenant_id: _ } = limits;
-        let limits = [labels, label_name_bytes, label_value_bytes, labels_bytes].map(|limit| *limit as u64);
-        let mut bytes = [0; 40];
+        let AdmitLimits {
+            labels,
+            label_name_bytes,
+            label_value_bytes,
+            shortened_value_bytes,
+            labels_bytes,
+            oldest_ms: _,
+            allows_tenant_id: _,
+        } = limits;
+        let limits = [labels, label_name_bytes, label_value_bytes, shortened_value_bytes, labels_bytes].map(|limit| *limit as u64);
+        let mut bytes = [0; 48];
         for (place, number) in bytes.chunks_exact_mut(8).zip(limits.into_iter().chain([rules])) {
             place.copy_from_slice(&number.to_le_bytes());
         }

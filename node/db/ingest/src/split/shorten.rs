@@ -10,7 +10,7 @@ const SUFFIX_BYTES: usize = 19;
 
 /// The new values of the labels that exceed `limits` and may be shortened, each with its position.
 pub(super) fn shortened_values(labels: &[LabelBytes<'_>], limits: &AdmitLimits, origin: Origin<'_>) -> Vec<(usize, String)> {
-    let limit = limits.label_value_bytes.min(limits.labels_bytes);
+    let limit = limits.shortened_value_bytes.min(limits.labels_bytes);
     let shared_limit = if matches!(origin, Origin::TargetInfo) { fitting_limit(labels, limit, limits.labels_bytes) } else { limit };
     let shortened = |(at, &(name, value)): (usize, &LabelBytes<'_>)| {
         let limit = if is_identifying(name) { limit } else { shared_limit };

@@ -31,7 +31,7 @@ fn a_long_resource_attribute_is_shortened_with_a_warning_and_stays_distinct() {
 
 #[test]
 fn inherited_values_are_shortened_alike_in_all_series_and_those_of_a_point_are_not() {
-    let (long, own) = ("r".repeat(3000), "p".repeat(3000));
+    let (long, own) = ("r".repeat(3000), "p".repeat(40_000));
     let metrics = [gauge("m", &[]), gauge("own", &[("a", &own)])];
     let mut request = request(&[("service.name", &long), ("args", &long)], &metrics);
     request["resourceMetrics"][0]["scopeMetrics"][0]["schemaUrl"] = json!("u".repeat(3000));
