@@ -42,7 +42,7 @@ The flags of Prometheus, and those of `flotilla serve --help`. A warning names t
 
 --config.file=FILE                     The configuration of Prometheus [default: prometheus.yml]
 --storage.tsdb.path=DIR                Its data, which is imported. The node uses the subdirectory flotilla [default: data]
---storage.tsdb.retention.time=TIME     How long samples are kept, in whole days [default: 15d]
+--storage.tsdb.retention.time=TIME     How long samples are kept, in whole days [default: 15d, or no limit if a size is set]
 --storage.tsdb.retention.size=SIZE     The size above which the oldest days are deleted
 --web.listen-address=HOST:PORT         Can be repeated [default: :9090]
 --web.config.file=FILE                 TLS, users, headers and the rate limit
@@ -251,12 +251,9 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
     let size_bytes = size_limit::read(sorted.value(size_limit::FLAG), &config_file, &data, &mut warnings)?;
     let reserve_bytes = volume_bytes(&data).and_then(|volume| reduced_reserve_bytes(volume, size_bytes));
     let has_rpc_address = joins || is_given(flags, &s::RPC_LISTEN_ADDRESS) || is_given(flags, &s::RPC_ADVERTISE_ADDRESS);
-    // With a limit of size alone, Prometheus has none of time. The default of `serve` applies, because a cluster has no limit of size.
-    let has_size = size_bytes.is_some() || size_limit::is_given(sorted.value(size_limit::FLAG), &config_file);
-    let initial_ms = retention_ms.or((!has_size).then_some(RETENTION_MS_DEFAULT));
-    if initial_ms.is_none() {
-        warnings.push(format!("samples are kept for at most {} unless --storage.tsdb.retention.time is set", s::STORAGE_RETENTION.default));
-    }
+    let is_only_limit = size_bytes.is_some() && retention_ms.is_none() && !is_given(flags, &s::STORAGE_RETENTION);
+    // With a limit of size alone, the node lifts the retention of its workspace. The limit does not cover the other workspaces.
+    let initial_ms = retention_ms.or(size_bytes.is_none().then_some(RETENTION_MS_DEFAULT));
     let (features, unknown): (Vec<&str>, Vec<&str>) =
         sorted.features.iter().map(String::as_str).partition(|name| QueryFeatures::parse(name).is_ok());
     let external_url = sorted.value("web.external-url").filter(|url| url.contains("://") && trial.is_none());
@@ -303,7 +300,7 @@ pub fn translate(args: &PrometheusArgs, is_set: impl Fn(&str) -> bool) -> Result
         changes: (!has_auth).then_some(changes),
         host_name: Machine::read().host_name,
         alert_restore: sorted.alert_restore()?,
-        size_limit: size_bytes.map(|bytes| SizeLimit { bytes, is_confirmed: is_size_confirmed }),
+        size_limit: size_bytes.map(|bytes| SizeLimit { bytes, is_confirmed: is_size_confirmed, is_only_limit }),
         web_file,
         may_quit,
         labels_alertmanagers,

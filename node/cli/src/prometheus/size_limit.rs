@@ -19,11 +19,6 @@ pub(super) fn read(flag: Option<&str>, config_file: &Path, data: &Path, warnings
     }
 }
 
-/// Whether a size is set, even if it is 0 or invalid.
-pub(super) fn is_given(flag: Option<&str>, config_file: &Path) -> bool {
-    flag.is_some() || tsdb_value(config_file, &["retention", "size"]).is_some()
-}
-
 /// As in Prometheus, a percentage precedes a size, the file precedes the flag, and 0 stands for no limit.
 fn configured_bytes(flag: Option<&str>, config_file: &Path, data: &Path) -> Result<u64, FlagError> {
     let invalid = |flag: &str, expected| FlagError::Value { flag: flag.to_owned(), expected };

@@ -61,7 +61,7 @@ fn flags_keep_their_meaning_and_those_without_effect_are_named_once() {
 }
 
 #[test]
-fn a_size_limit_is_read_as_by_prometheus_and_leaves_the_retention_of_serve() {
+fn a_size_limit_is_read_as_by_prometheus() {
     let dir = tempfile::tempdir().unwrap();
     let limit = |flag: &str, retention: &str| {
         std::fs::write(dir.path().join("p.yml"), format!("storage: {{tsdb: {{retention: {{{retention}}}}}}}")).unwrap();
@@ -75,8 +75,10 @@ fn a_size_limit_is_read_as_by_prometheus_and_leaves_the_retention_of_serve() {
     assert!(limit("10", "").unwrap_err().contains("512MB") && limit("", "percentage: 101").unwrap_err().contains("0 to 100"));
     std::fs::write(dir.path().join("identity.json"), "").unwrap();
     assert_eq!(limit("10", ""), Ok(None));
-    for size in ["1GB", "0B"] {
-        assert!(!settings(&format!("--storage.tsdb.retention.size={size}")).contains("retention"));
+    assert!(settings("--storage.tsdb.retention.size=0B").contains("--storage.retention=15d"));
+    for (time, is_only_limit) in [("", true), ("--storage.tsdb.retention.time=1y", false), ("--storage.retention=1y", false)] {
+        let Translation { replacement, warnings, .. } = translated(&format!("--storage.tsdb.retention.size=1GB {time}")).unwrap();
+        assert_eq!((replacement.size_limit.unwrap().is_only_limit, warnings.len()), (is_only_limit, 0));
     }
 }
 

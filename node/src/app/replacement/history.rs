@@ -4,13 +4,13 @@
 //! A rule is skipped until the samples that it reads are stored.
 
 use super::imported::{DirectoryPart, ImportOutcome, Imported};
-use super::{tool, trial};
+use super::{size_limit, tool, trial};
 use api::ApiHandle;
 use api::server::router::Shared;
 use base::config::Replacement;
 use cluster::meta_client::{MetaError, propose};
 use meta::removal::RemovalCommand;
-use meta::retention::DAY_MS;
+use meta::retention::{DAY_MS, RETENTION_DAYS_MAX};
 use meta::service::ServiceCommand;
 use meta::{MetaCommand, MetaResponse};
 use model::Timestamp;
@@ -108,15 +108,21 @@ pub(super) async fn apply_settings(node: &ApiHandle, replacement: &Replacement) 
     // The node's own scrapes can arrive out of order after an outage, so the file only extends the default window.
     let default_window_ms = model::time::millis(node.cluster().config().limits.out_of_order_window);
     let window_ms = replacement.out_of_order_window_ms.map_or(limits.out_of_order_window_ms, |ms| ms.max(default_window_ms));
+    let command = |retention_ms, out_of_order_window_ms| ServiceCommand::Configure {
+        retention_ms,
+        out_of_order_window_ms,
+        late_window_ms: None,
+        rule_query_offset_s: None,
+        label_set_limits: None,
+    };
     if window_ms != limits.out_of_order_window_ms {
-        let command = ServiceCommand::Configure {
-            retention_ms: None,
-            out_of_order_window_ms: Some(window_ms),
-            late_window_ms: None,
-            rule_query_offset_s: None,
-            label_set_limits: None,
-        };
-        configure(node, id, command, now_ms).await?;
+        configure(node, id, command(None, Some(window_ms)), now_ms).await?;
+    }
+    if size_limit::replaces_retention(node, replacement, &workspace.record) {
+        match configure(node, id, command(Some(RETENTION_DAYS_MAX * DAY_MS), None), now_ms).await {
+            Err(TakeoverError::Refused { reason }) => tracing::warn!(reason, "the workspace keeps its retention time"),
+            result => result?,
+        }
     }
     Ok(report_retention(node, replacement).await?)
 }

@@ -3,12 +3,16 @@
 use api::ApiHandle;
 use base::config::{Config, Replacement, SizeLimit};
 use cluster::identity;
+use meta::retention::DAY_MS;
+use meta::state::WorkspaceRecord;
 use model::time::format_time;
 use std::io;
 use std::time::Duration;
 use storage::retention::size::{self, StoredSize};
 
 const ROUND: Duration = Duration::from_secs(15);
+/// What earlier versions stored for a node with only a size limit.
+const UNCHOSEN_RETENTION_MS: i64 = 150 * DAY_MS;
 const NAME: &str = "The size limit (--storage.tsdb.retention.size)";
 
 /// Marks a data directory that is new, or whose operator has confirmed the limit. Must precede the first use of the directory. Blocks.
@@ -19,6 +23,14 @@ pub(in crate::app) fn mark_directory(config: &Config) -> io::Result<()> {
         identity::replace_json(data, SizeLimit::MARK, &true)?;
     }
     Ok(())
+}
+
+/// Whether the size alone is to limit the history: it has an effect, and nobody has chosen a retention time.
+pub(super) fn replaces_retention(node: &ApiHandle, replacement: &Replacement, workspace: &WorkspaceRecord) -> bool {
+    replacement.size_limit.is_some_and(|limit| limit.is_only_limit)
+        && (!workspace.service.is_configured || workspace.limits.retention_ms == UNCHOSEN_RETENTION_MS)
+        && node.cluster().config().node.data.join(SizeLimit::MARK).exists()
+        && size::check_applies(&node.cluster().meta().get()).is_ok()
 }
 
 /// Runs until dropped, if there is a limit.
@@ -80,7 +92,7 @@ async fn enforce(node: &ApiHandle, limit_bytes: u64) -> Option<String> {
             tracing::info!(before = format_time(cutoff_ms), limit_bytes, "the size limit has deleted the oldest days");
             node.replacement().report().size_retentions += 1;
         }
-        Err(error) => return Some(format!("It has no effect: {error}.")),
+        Err(error) => return Some(format!("It has no effect: {error}. Only the retention time of the workspace removes samples.")),
     }
     None
 }

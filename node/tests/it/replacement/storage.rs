@@ -100,3 +100,24 @@ fn prometheus_starts_on_a_snapshot() {
     assert_eq!(value(port + 2, "count_over_time(old[1y])"), samples_of(DAYS));
     assert!(samples(port) == samples(port + 2));
 }
+
+#[test]
+fn with_only_a_size_limit_the_history_has_no_end_unless_a_user_has_chosen_one() {
+    let (dir, port, source) = (tempfile::tempdir().unwrap(), free_ports(2), crate::support::Single::start(&["--storage.retention=3y"]));
+    let history = write(&dir, "history.txt", &format!("old{{a=\"{}\"}} 7 {}\n", "x".repeat(3000), now_ms() - 400 * DAY_MS));
+    run(flotilla().args(["tool", "import", "--url", &source.url]).arg(history)).unwrap();
+    run(flotilla().args(["tool", "export", "--url", &source.url, "--start=2y", "--output"]).arg(dir.path().join("data"))).unwrap();
+    write(&dir, "prometheus.yml", GLOBAL);
+    // Earlier versions stored 150 days.
+    for (chosen_days, expected) in [(Some(150), "100y"), (Some(500), "100y"), (None, "500d")] {
+        let mut node = Node::prometheus(dir.path(), port, &["--auth=off", "--storage.tsdb.retention.size=1GB"]);
+        eventually("the limit has been applied", || status(&node).contains("the oldest days are deleted").then_some(()));
+        assert_eq!(json_of(port, "/api/v1/status/flags")["data"]["storage.tsdb.retention.time"], expected);
+        assert_eq!(value(port, "sum_over_time(old[2y])"), "7");
+        if let Some(days) = chosen_days {
+            let body = json!({"retentionPeriodInDays": days}).to_string();
+            assert_eq!(request(port, "PATCH", "/workspaces/default/configuration", &body).unwrap().0, 202);
+        }
+        node.stop();
+    }
+}

@@ -80,19 +80,28 @@ fn shards(node: &StorageHandle, workspace: &str) -> Vec<Arc<LocalShard>> {
     node.shards().all().into_iter().filter(|local| [workspace, WorkspaceId::SYSTEM].contains(&local.workspace.as_str())).collect()
 }
 
+/// Checks that a size limit has an effect in this cluster.
+///
+/// # Errors
+/// Why it has none.
+pub fn check_applies(meta: &meta::MetaState) -> Result<(), SizeRetentionError> {
+    if meta.stores.len() > 1 {
+        Err(SizeRetentionError::SeveralNodes)
+    } else if meta.cold.is_some() {
+        Err(SizeRetentionError::ColdStore)
+    } else if meta.is_at_floor() {
+        Ok(())
+    } else {
+        Err(SizeRetentionError::NotLoaded)
+    }
+}
+
 /// Drops the fewest days with which [`StoredSize`] fits into the limit, and returns the end of the last one.
 ///
 /// # Errors
 /// See [`SizeRetentionError`]. Some shards may have dropped their days.
 pub async fn enforce(node: &StorageHandle, workspace: &str, limit_bytes: u64) -> Result<Option<Timestamp>, SizeRetentionError> {
-    let meta = node.cluster().meta().get();
-    if meta.stores.len() > 1 {
-        return Err(SizeRetentionError::SeveralNodes);
-    } else if meta.cold.is_some() {
-        return Err(SizeRetentionError::ColdStore);
-    } else if !meta.is_at_floor() {
-        return Err(SizeRetentionError::NotLoaded);
-    }
+    check_applies(&node.cluster().meta().get())?;
     // The size decides what is dropped, so a provisional time is good enough. A wrong one only ends the protection of the last hours.
     let now_ms = node.cluster().time().now()?;
     let shards = shards(node, workspace);

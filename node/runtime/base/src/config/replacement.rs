@@ -57,6 +57,8 @@ pub struct SizeLimit {
     pub bytes: u64,
     /// `--confirm-retention-size`.
     pub is_confirmed: bool,
+    /// Whether no retention time is given. Prometheus then has none.
+    pub is_only_limit: bool,
 }
 
 impl SizeLimit {
