@@ -5,6 +5,7 @@ mod alertmanager;
 #[cfg(test)]
 mod tests;
 
+pub use address::loopback_port;
 pub use alertmanager::{Alertmanagers, alertmanagers};
 
 use crate::LabelSet;
@@ -18,6 +19,8 @@ use std::collections::BTreeMap;
 
 /// The label with the host and port of a target.
 pub const ADDRESS: &str = "__address__";
+/// The label with which a user chooses the host whose nodes scrape a target.
+pub const HOST: &str = "__scrape_host__";
 const SCHEME: &str = "__scheme__";
 const PATH: &str = "__metrics_path__";
 const INTERVAL: &str = "__scrape_interval__";
@@ -63,6 +66,9 @@ pub struct Target {
     /// The histogram settings, if the target's labels make them differ from the job's. [`Job::for_target`] applies them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub histograms: Option<Histograms>,
+    /// The value of [`HOST`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
 }
 
 /// How the histograms of a target are scraped.
@@ -290,7 +296,8 @@ fn target(job: &Job, discovered: &Pairs<'_>, relabeled: &Pairs<'_>) -> Result<Ta
         relabeled.iter().filter(|(name, _)| !name.starts_with("__")).map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
     labels.entry("instance".to_owned()).or_insert_with(|| address.to_owned());
     let url = address::url(get(relabeled, SCHEME), address, get(relabeled, PATH), &params(job, relabeled));
-    Ok(Target { discovered: owned(discovered), labels, url, interval_ms, timeout_ms, histograms: histograms(job, relabeled)? })
+    let host = Some(get(relabeled, HOST)).filter(|host| !host.is_empty()).map(shortened);
+    Ok(Target { discovered: owned(discovered), labels, url, interval_ms, timeout_ms, histograms: histograms(job, relabeled)?, host })
 }
 
 /// A label replaces the first value of the job's parameter.

@@ -1,5 +1,6 @@
 //! Scrapes while a node lacks its peers or its targets (I31).
 
+mod hosts;
 mod outages;
 mod routes;
 mod rules;

@@ -167,6 +167,7 @@ fn verb(command: &ServiceCommand) -> &'static str {
         | C::PutRetentionRules { .. }
         | C::AdvanceRetention { .. }
         | C::ResumeRules
+        | C::PutLoopbackHosts { .. }
         | C::EndGaps { .. }
         | C::Tag { .. } => "put",
     }

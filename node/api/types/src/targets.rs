@@ -68,6 +68,9 @@ pub struct Active<S = String> {
     pub scrape_timeout: String,
     /// The node that scrapes it, or empty.
     pub node: S,
+    /// The host with which it stays, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub host: Option<S>,
     /// Why the last samples were not stored, or empty.
     pub last_write_error: String,
     /// Its workspace, if the request names several.

@@ -87,7 +87,7 @@ fn show(found: &Targets, is_dropped: bool) -> String {
         (&["POOL", "DISCOVERED LABELS"], found.dropped_targets.iter().map(row).collect(), format!("{dropped} dropped"))
     } else {
         let totals = format!("{} up, {} down, {} unknown", total(|pool| pool.up), total(|pool| pool.down), total(|pool| pool.unknown));
-        let header = &["POOL", "INSTANCE", "HEALTH", "LAST SCRAPE", "NODE", "URL", "ERROR"];
+        let header = &["POOL", "INSTANCE", "HEALTH", "LAST SCRAPE", "NODE", "HOST", "URL", "ERROR"];
         (header, found.active_targets.iter().map(active_row).collect(), totals)
     };
     let summary = format!("{} shown of {totals}.", rows.len());
@@ -105,9 +105,18 @@ fn active_row(target: &Active) -> Vec<String> {
     let write_error = (!target.last_write_error.is_empty()).then(|| format!("write: {}", target.last_write_error));
     let errors: Vec<_> = (!target.last_error.is_empty()).then(|| target.last_error.clone()).into_iter().chain(write_error).collect();
     let (instance, health) = (target.labels.get("instance").map_or("", String::as_str), target.health.to_string());
-    [target.scrape_pool.as_str(), instance, &health, last_scrape, &target.node, &target.scrape_url, &errors.join("; ")]
-        .map(escaped)
-        .to_vec()
+    [
+        target.scrape_pool.as_str(),
+        instance,
+        &health,
+        last_scrape,
+        &target.node,
+        target.host.as_deref().unwrap_or("-"),
+        &target.scrape_url,
+        &errors.join("; "),
+    ]
+    .map(escaped)
+    .to_vec()
 }
 
 fn explanation(pool: &str, discovered: &LabelSet, steps: &[Step], kept: Option<&LabelSet>) -> String {

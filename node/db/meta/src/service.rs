@@ -91,6 +91,21 @@ pub struct ServiceRecord {
     /// The stores of `flotilla prometheus` that have a retention flag, each with its value.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub retention_flags_ms: Vec<(u64, i64)>,
+    /// The hosts of its scrape targets on loopback addresses. Set from feature level 13 on, and not in backups.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub loopback_hosts: Vec<LoopbackHost>,
+}
+
+/// The host from which a port on a loopback address is scraped.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LoopbackHost {
+    /// The port.
+    pub port: u16,
+    /// A store on the host. The choice follows it to a new address.
+    pub store: u64,
+    /// The host in the last known address of that store. It applies once the store is removed.
+    pub host: String,
 }
 
 /// A limit of the series that carry certain labels.
@@ -192,11 +207,12 @@ impl ServiceRecord {
         namespaces.chain(others.map(|definition| (None, definition)))
     }
 
-    /// Removes and returns what only this cluster can undo, as a record that has nothing else.
+    /// Removes and returns what has a meaning only in this cluster, as a record that has nothing else.
     pub fn take_history(&mut self) -> Self {
         let removals = std::mem::take(&mut self.removals);
         let versions = std::mem::take(&mut self.versions);
-        Self { removals, versions, retention_flags_ms: std::mem::take(&mut self.retention_flags_ms), ..Self::default() }
+        let loopback_hosts = std::mem::take(&mut self.loopback_hosts);
+        Self { removals, versions, retention_flags_ms: std::mem::take(&mut self.retention_flags_ms), loopback_hosts, ..Self::default() }
     }
 
     /// Whether a cost plan has generated any of its ingest rules or retention rules.
@@ -334,6 +350,11 @@ pub enum ServiceCommand {
     Forward {
         /// The change.
         command: Box<forwarding::Command>,
+    },
+    /// Replaces [`ServiceRecord::loopback_hosts`]. From feature level 13 on.
+    PutLoopbackHosts {
+        /// One for each port.
+        hosts: Vec<LoopbackHost>,
     },
     /// Removes a definition.
     DeleteDefinition {

@@ -30,6 +30,7 @@ fn target(url: &str, timeout: Duration) -> Target {
     let timeout_ms = timeout.as_millis().try_into().unwrap();
     Target {
         histograms: None,
+        host: None,
         discovered: LabelSet::new(),
         labels: LabelSet::new(),
         url: url.to_owned(),

@@ -28,8 +28,6 @@ mod startup;
 mod watched;
 mod workspace;
 
-pub(crate) use leader::has_several_hosts;
-
 pub use inputs::FileError;
 pub use leader::follow;
 pub use reload::{ReloadError, answer, reload_cluster};

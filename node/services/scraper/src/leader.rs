@@ -8,7 +8,7 @@ pub(crate) use draft::Findings;
 use crate::definitions::{DefinitionStream, Definitions};
 use crate::discovery::discover;
 use crate::list::{List, Origin, Version};
-use crate::{ScraperHandle, file, metrics, monitors, scrapers, sync};
+use crate::{ScraperHandle, file, hosts, metrics, monitors, scrapers, sync};
 use db_client::leadership::WorkspaceLeader;
 use futures::StreamExt;
 use futures::stream::{BoxStream, SelectAll};
@@ -44,7 +44,11 @@ pub(crate) async fn run(node: Arc<ScraperHandle>, workspace: String, leadership:
     let _withdraw = Withdraw(&node, &workspace);
     let (pools, changed) = (Mutex::new(Pools::new(Instant::now())), Notify::new());
     // Discovery goes on while a list is being built.
-    tokio::join!(follow(&node, &workspace, &pools, &changed), publish(&node, &workspace, &*leadership, &pools, &changed));
+    tokio::join!(
+        follow(&node, &workspace, &pools, &changed),
+        publish(&node, &workspace, &*leadership, &pools, &changed),
+        Box::pin(hosts::assign(&node, &workspace))
+    );
 }
 
 fn definitions(node: &Arc<ScraperHandle>, workspace: &str, origin: Origin) -> DefinitionStream {

@@ -13,6 +13,7 @@
 //! | `list`, `lists`, `sync`, `rpc` | Those lists, and how they reach all nodes |
 //! | `scheduler` | The owner and the slots of each target, and its scrapes |
 //! | [`queue`] | Samples that wait to be written, in memory and on disk |
+//! | `hosts` | The targets that stay with one host |
 //! | `routes` | The targets that only other nodes reach |
 //! | [`status`] | The state of pools and targets, gathered from all nodes |
 
@@ -21,6 +22,7 @@ pub mod definitions;
 pub mod discovery;
 pub mod file;
 mod handle;
+mod hosts;
 mod leader;
 mod list;
 mod lists;

@@ -13,10 +13,10 @@ use db_client::scrape::CompiledJob;
 use scrape_config::discovery::Discovery;
 use scrape_config::job::Job;
 use scrape_config::source::Access;
-use scrape_config::target::{Histograms, Target};
+use scrape_config::target::{Histograms, Target, loopback_port};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::OnceCell;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_64_with_seed};
 
@@ -109,6 +109,8 @@ pub(crate) struct Entry {
     discovered: String,
     digest: u64,
     bytes: usize,
+    #[serde(skip)]
+    loopback_port: OnceLock<Option<u16>>,
 }
 
 /// Returns the digest and the size of the JSON of a value.
@@ -147,7 +149,21 @@ impl Entry {
         let discovered = serde_json::to_string(&std::mem::take(&mut target.discovered)).unwrap_or_default();
         let hash = digest(&(workspace, &target.labels)).0;
         let (digest, bytes) = digest(&(mechanism, &target, &discovered));
-        Self { hash, id: xxh3_64_with_seed(target.url.as_bytes(), hash), mechanism, target, discovered, digest, bytes }
+        Self {
+            hash,
+            id: xxh3_64_with_seed(target.url.as_bytes(), hash),
+            mechanism,
+            target,
+            discovered,
+            digest,
+            bytes,
+            loopback_port: OnceLock::new(),
+        }
+    }
+
+    /// The port of the target, if it has a loopback address.
+    pub(crate) fn loopback_port(&self) -> Option<u16> {
+        *self.loopback_port.get_or_init(|| loopback_port(&self.target.url))
     }
 
     /// Identifies the target among those of all pools.
@@ -204,6 +220,7 @@ pub(crate) mod testing {
             labels: labels("instance"),
             url: url.to_owned(),
             histograms: None,
+            host: None,
             interval_ms: 15_000,
             timeout_ms: 10_000,
         }

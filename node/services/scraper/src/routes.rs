@@ -1,6 +1,7 @@
 //! Finds the targets that this node cannot connect to while another node can. It announces them, and they get other owners.
 
 use crate::ScraperHandle;
+use crate::hosts::Hosts;
 use crate::list::Entry;
 use crate::rpc::{Message, ask};
 use db_client::EgressFault;
@@ -45,7 +46,7 @@ impl ListedTarget<'_> {
         find_other_route(node.local.store_id(), &others, timeout, |store, timeout| self.probe_from(node, store, timeout).boxed()).await
     }
 
-    async fn probe_from(self, node: &ScraperHandle, store: StoreId, timeout: Duration) -> Option<bool> {
+    pub(crate) async fn probe_from(self, node: &ScraperHandle, store: StoreId, timeout: Duration) -> Option<bool> {
         let message = Message::Probe(TargetKey { pool: self.pool.to_owned(), id: self.entry.id }, timeout);
         ask::<Option<bool>>(node, store, self.workspace, &message).await.ok()?
     }
@@ -85,8 +86,13 @@ async fn check(node: &ScraperHandle) {
     let lists = node.lists.with_pools();
     let mut targets = Vec::new();
     for (workspace, list) in &lists {
+        let hosts = Hosts::of(node, workspace);
         for (name, pool) in &list.pools {
-            targets.extend(pool.entries().map(|entry| ListedTarget { workspace, pool: name, entry }));
+            targets.extend(pool.entries().filter(|entry| hosts.of_target(entry).is_none()).map(|entry| ListedTarget {
+                workspace,
+                pool: name,
+                entry,
+            }));
         }
     }
     targets.shuffle(&mut rand::rng());

@@ -11,12 +11,14 @@ pub(crate) use ownership::Owners;
 pub(crate) use slots::TICK_MS;
 pub(crate) use time::now_ms;
 
+use crate::hosts::Hosts;
 use crate::list::{List, Version};
 use crate::lists::{Announcement, is_of_current};
 use crate::status::{Filter, Outcomes};
 use crate::{ScraperHandle, metrics, queue};
 use contact::Contact;
 use model::StoreId;
+use ownership::Location;
 use parking_lot::Mutex;
 use schedule::{Action, Listed, Schedule};
 use scrapes::{Member, Scraped};
@@ -158,7 +160,7 @@ impl Ticker {
         workspaces.retain(|id, plan| {
             let Some(list) = node.lists.get(id) else { return false };
             let owners = Owners::new(node.local.store_id(), is_fit, &self.others, id, plan.required(list.version, monotonic));
-            let owners = owners.with_own_routes(node.local.store_id(), node.lists.missing_routes());
+            let owners = owners.with_own_routes(node.local.store_id(), node.lists.missing_routes()).with_hosts(Hosts::of(node, id));
             if !is_leaving && (list.version, &owners) != (plan.version, &plan.owners) {
                 plan.update(node.local.store_id(), id, &list, owners, now_ms);
             }
@@ -203,13 +205,19 @@ impl Plan {
                     spec,
                     entry: entry.clone(),
                     limit_error,
+                    location: owners.location(own, entry),
                 });
             }
         }
         let (mut listed, mut owned) = (BTreeMap::new(), 0);
-        for (hash, members) in &members {
+        for (hash, members) in &mut members {
             let interval_ms = members.iter().map(|member| member.entry.target.interval_ms).min().unwrap_or(i64::MAX);
-            let is_owned = owners.of(*hash) == Some(own);
+            // Targets with the same labels have one owner, so they share the host of the first that has one.
+            let placed = members.iter().find(|member| member.location != Location::Anywhere).unwrap_or(&members[0]);
+            let (is_owned, location) = (owners.of_target(&placed.entry) == Some(own), placed.location.clone());
+            for member in members.iter_mut().filter(|member| member.location != Location::Anywhere) {
+                member.location.clone_from(&location);
+            }
             listed.insert(*hash, Listed { interval_ms, is_owned });
             owned += if is_owned { members.len() } else { 0 };
         }

@@ -60,6 +60,8 @@ pub struct TargetStatus {
     pub target: Target,
     /// The name of the node that scrapes it, if there is one.
     pub node: Option<String>,
+    /// The host with which it stays, if it has one.
+    pub host: Option<String>,
     /// The latest scrape, if there was one and its node has answered.
     pub last: Option<LastScrape>,
     /// The metadata that the filter asks for.

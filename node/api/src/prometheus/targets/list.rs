@@ -153,6 +153,7 @@ fn summary<'a>(seen: &'a Visible, pool: &'a PoolStatus, status: &'a TargetStatus
         scrape_interval: format_duration(target.interval_ms),
         scrape_timeout: format_duration(target.timeout_ms),
         node: status.node.as_deref().unwrap_or(""),
+        host: status.host.as_deref(),
         last_write_error: last.and_then(|last| last.write_error.as_deref()).map(redact::text).unwrap_or_default(),
         workspace: seen.workspace.as_deref(),
     }

@@ -52,8 +52,8 @@ impl MetaState {
             limits.version = existing.limits.version + 1;
             // The ARN belongs to the wrapped key, which the restore replaces with a command of its own.
             let kms_key_arn = existing.service.kms_key_arn.take();
-            let ServiceRecord { removals, versions, retention_flags_ms, .. } = existing.service.take_history();
-            existing.service = ServiceRecord { kms_key_arn, removals, versions, retention_flags_ms, ..service };
+            let ServiceRecord { removals, versions, retention_flags_ms, loopback_hosts, .. } = existing.service.take_history();
+            existing.service = ServiceRecord { kms_key_arn, removals, versions, retention_flags_ms, loopback_hosts, ..service };
             (existing.alias, existing.limits, existing.tags, existing.quotas) = (alias, limits, tags, quotas);
             self.cap_quotas(&id);
         } else {

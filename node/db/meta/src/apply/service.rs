@@ -160,6 +160,7 @@ fn change(workspace: &mut WorkspaceRecord, command: ServiceCommand, now_ms: i64,
             workspace.service.ingest = rules;
         }
         ServiceCommand::Forward { command } => workspace.service.forwarding.apply(*command, now_ms)?,
+        ServiceCommand::PutLoopbackHosts { hosts } => workspace.service.loopback_hosts = hosts,
         ServiceCommand::PutOtlp { settings } => workspace.service.otlp = settings,
         ServiceCommand::DeleteLogging { is_query } => {
             let (place, what) = logging_of(workspace, is_query);

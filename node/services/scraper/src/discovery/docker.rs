@@ -1,7 +1,7 @@
 //! Discovery from a Docker daemon. Its paths have no API version, so the daemon answers with its own.
 
 use super::service::{Refresh, Service, ServiceError};
-use crate::file::has_several_hosts;
+use crate::hosts;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use scrape_config::discovery::TargetGroup;
@@ -15,7 +15,7 @@ impl Containers {
         match &self.0.daemon {
             Daemon::Server { url, http } => refresh.get(url, path, http).await,
             Daemon::Socket(socket) => {
-                if has_several_hosts(refresh.node.metadata.view().get().stores.values().map(|store| store.report.rpc_address.as_str())) {
+                if hosts::are_several(&refresh.node.metadata.view().get()) {
                     return Err(ServiceError::LocalSocket);
                 }
                 refresh.count(path, refresh.fetcher().get_from_socket(socket, path, refresh.bytes_left()).await)

@@ -5,13 +5,11 @@ use super::sections::Section;
 use super::{Applied, OWNER, destinations, reload, workspace};
 use crate::definitions::{DefinitionStream, Definitions, Problem};
 use crate::owned_rules::{self, ChangeError, change, is_owned, newest_record, problem};
-use crate::{ScraperHandle, metrics};
-use base::config::Address;
+use crate::{ScraperHandle, hosts, metrics};
 use futures::{FutureExt, StreamExt, future, stream};
 use meta::MetaState;
 use meta::service::ServiceCommand;
 use meta::state::WorkspaceRecord;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -99,16 +97,11 @@ async fn publish_pools(node: &ScraperHandle, sender: &watch::Sender<Definitions>
 }
 
 pub(super) fn loopback_warnings(config: &Loaded, meta: &MetaState) -> Vec<Problem> {
-    if !has_several_hosts(meta.stores.values().map(|store| store.report.rpc_address.as_str())) {
+    if !hosts::are_several(meta) {
         return Vec::new();
     }
     let message = "a target has a loopback address, which is another machine for each node that connects to it; use the name of its host";
-    config.loopback_jobs.iter().map(|job| problem(job, message)).collect()
-}
-
-pub(crate) fn has_several_hosts<'a>(addresses: impl Iterator<Item = &'a str>) -> bool {
-    let remote = addresses.filter_map(|address| Address::parse(address).ok()).filter(|address| !address.is_loopback());
-    remote.map(|address| address.host().to_owned()).collect::<BTreeSet<_>>().len() > 1
+    config.loopback_alertmanagers.iter().map(|job| problem(job, message)).collect()
 }
 
 /// Stores the rules and settings whenever the file or the workspace changes, and again while there are problems.
@@ -210,16 +203,4 @@ async fn survey(node: &Arc<ScraperHandle>, record: &WorkspaceRecord) -> Definiti
         problems.extend(change(node, &record.id, untag).await.err().map(|error| problem(SETTING, error)));
     }
     Definitions { pools: Some(Vec::new()), is_partial: false, problems }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn nodes_on_loopback_or_on_one_address_are_one_host() {
-        assert!(!has_several_hosts(["127.0.0.1:1", "127.0.0.2:2", "localhost:3"].into_iter()));
-        assert!(!has_several_hosts(["192.0.2.1:1", "192.0.2.1:2"].into_iter()));
-        assert!(has_several_hosts(["a.example:1", "b.example:1"].into_iter()));
-    }
 }

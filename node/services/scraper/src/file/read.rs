@@ -15,10 +15,10 @@ use scrape_config::destination::Destination;
 use scrape_config::discovery::{Discovery, TargetGroup};
 use scrape_config::job::Job;
 use scrape_config::source::{Access, Sources};
+use scrape_config::target::{alertmanagers, loopback_port};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use url::{Host, Url};
 
 /// A valid `prometheus.yml`.
 pub(super) struct Loaded {
@@ -31,8 +31,8 @@ pub(super) struct Loaded {
     /// Whether `remote_write` lacks invalid entries.
     pub(super) is_remote_write_partial: bool,
     pub(super) warnings: Vec<Problem>,
-    /// The jobs and the entries of `alerting.alertmanagers` that have a static target on a loopback address.
-    pub(super) loopback_jobs: Vec<String>,
+    /// The entries of `alerting.alertmanagers` that have a static target on a loopback address.
+    pub(super) loopback_alertmanagers: Vec<String>,
     /// Names each job, rule group and section, to tell whether a later version removes one.
     pub(super) parts: BTreeSet<String>,
     pub(super) redacted: Arc<str>,
@@ -87,7 +87,7 @@ pub(super) fn config(path: &Path, node: &NodeConfig, inputs: &mut Inputs) -> Res
         warnings.extend(rules.warnings.iter().map(|warning| problem(file.display(), warning)));
         rule_files.insert(name, content);
     }
-    let loopback_jobs = loopback_jobs(&config);
+    let loopback_alertmanagers = loopback_alertmanagers(&config);
     let pool = |mut job: Job| {
         if node.scrape.add_external_labels {
             job.samples.external_labels.clone_from(&config.external_labels);
@@ -105,7 +105,7 @@ pub(super) fn config(path: &Path, node: &NodeConfig, inputs: &mut Inputs) -> Res
         remote_write,
         is_remote_write_partial,
         warnings,
-        loopback_jobs,
+        loopback_alertmanagers,
         parts,
         redacted,
         digest: inputs.digest(),
@@ -147,40 +147,22 @@ fn check_rules(name: &str, content: &[u8], node: &NodeConfig) -> Result<RuleFile
     Ok(file)
 }
 
-/// Looks at the addresses after relabeling, which is where the job of a blackbox exporter has its own.
-fn loopback_jobs(config: &Config) -> Vec<String> {
-    let targets = |job: &Job| scrape_config::target::targets(job, static_groups(&job.discovery)).active;
-    let jobs = config.jobs.iter().filter(|job| targets(job).iter().any(|target| is_loopback(&target.url)));
-    let entries = config.alerting.named().filter(|(_, entry)| {
-        scrape_config::target::alertmanagers(entry, static_groups(&entry.discovery)).active.iter().any(|url| is_loopback(url))
-    });
-    jobs.map(|job| job.name.clone()).chain(entries.map(|(name, _)| name)).collect()
+/// Looks at the addresses after relabeling.
+fn loopback_alertmanagers(config: &Config) -> Vec<String> {
+    let entries = config
+        .alerting
+        .named()
+        .filter(|(_, entry)| alertmanagers(entry, static_groups(&entry.discovery)).active.iter().any(|url| loopback_port(url).is_some()));
+    entries.map(|(name, _)| name).collect()
 }
 
 fn static_groups(discovery: &[Discovery]) -> impl Iterator<Item = &TargetGroup> {
     discovery.iter().filter_map(|discovery| if let Discovery::Static(groups) = discovery { Some(groups) } else { None }).flatten()
 }
 
-fn is_loopback(url: &str) -> bool {
-    Url::parse(url).is_ok_and(|url| match url.host() {
-        Some(Host::Domain(name)) => name == "localhost",
-        Some(Host::Ipv4(address)) => address.is_loopback() || address.is_unspecified(),
-        Some(Host::Ipv6(address)) => address.to_canonical().is_loopback() || address.is_unspecified(),
-        None => false,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn addresses_of_the_scraping_machine_are_recognized() {
-        for host in ["localhost:9100", "LOCALHOST", "127.0.0.2", "[::1]:1", "0.0.0.0:9100"] {
-            assert!(is_loopback(&format!("http://{host}/metrics")), "{host}");
-        }
-        assert!(!is_loopback("http://localhost.example/") && !is_loopback("http://192.0.2.1/?target=localhost"));
-    }
 
     #[test]
     fn a_missing_file_is_a_warning_and_a_file_is_read_once() {

@@ -1,8 +1,10 @@
 //! Decides which node scrapes a target, by rendezvous hashing. A target changes its node only if that node leaves or a new one joins.
 
-use crate::list::Version;
+use crate::hosts::{Hosts, Presence};
+use crate::list::{Entry, Version};
 use crate::lists::{Announcement, MissingRoutes};
 use model::StoreId;
+use scrape_config::target::HOST;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -12,6 +14,19 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 pub(crate) struct Owners {
     stores: Vec<StoreId>,
     missing_routes: BTreeMap<StoreId, MissingRoutes>,
+    hosts: Hosts,
+}
+
+/// Where a target is, for one node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Location {
+    /// Any node may scrape it.
+    Anywhere,
+    OwnHost,
+    /// Its address would lead this node to another machine.
+    OtherHost,
+    /// Its host has no running node. This is the error of its scrapes.
+    LostHost(Arc<str>),
 }
 
 impl Owners {
@@ -26,7 +41,7 @@ impl Owners {
         if is_own_fit || stores.is_empty() {
             stores.push(own);
         }
-        Self { stores, missing_routes }
+        Self { stores, missing_routes, hosts: Hosts::default() }
     }
 
     /// Adds the routes that this node lacks.
@@ -35,17 +50,58 @@ impl Owners {
         self
     }
 
+    pub(crate) fn with_hosts(self, hosts: Hosts) -> Self {
+        Self { hosts, ..self }
+    }
+
+    pub(crate) fn hosts(&self) -> &Hosts {
+        &self.hosts
+    }
+
+    pub(crate) fn location(&self, own: StoreId, entry: &Entry) -> Location {
+        match self.hosts.of_target(entry) {
+            None => Location::Anywhere,
+            Some(host) if self.hosts.on(host).any(|(store, _)| store == own) => Location::OwnHost,
+            Some(host) if self.hosts.is_lost(host) => Location::LostHost(
+                format!("its host {host} has no running node; start one, or choose another host with the label {HOST}").into(),
+            ),
+            Some(_) => Location::OtherHost,
+        }
+    }
+
+    /// Returns the owner of a target. There is none while the nodes of its host may be restarting.
+    pub(crate) fn of_target(&self, entry: &Entry) -> Option<StoreId> {
+        match self.hosts.of_target(entry) {
+            // A node that is draining or unfit still scrapes what no other node can.
+            Some(host) if !self.hosts.is_lost(host) => {
+                let running = self.hosts.on(host).filter(|(_, presence)| *presence == Presence::Running).map(|(store, _)| store);
+                running.min_by_key(|store| (!self.stores.contains(store), weight(*store, entry.hash)))
+            }
+            // The leader is about to choose the same host.
+            None if self.hosts.are_several() && entry.loopback_port().is_some() => self.best(entry.hash, |store| store.0),
+            _ => self.of(entry.hash),
+        }
+    }
+
     pub(crate) fn stores(&self) -> &[StoreId] {
         &self.stores
     }
 
+    fn of(&self, hash: u64) -> Option<StoreId> {
+        self.best(hash, |store| weight(store, hash))
+    }
+
     /// A node without a route to the target owns it only if no node has one.
-    pub(crate) fn of(&self, hash: u64) -> Option<StoreId> {
+    fn best(&self, hash: u64, rank: impl Fn(StoreId) -> u64) -> Option<StoreId> {
         self.stores.iter().copied().min_by_key(|store| {
             let lacks_route = self.missing_routes.get(store).map(|missing| [missing.targets.contains(&hash), missing.affects_all]);
-            (lacks_route.unwrap_or_default(), xxh3_64_with_seed(&store.0.to_le_bytes(), hash))
+            (lacks_route.unwrap_or_default(), rank(*store))
         })
     }
+}
+
+fn weight(store: StoreId, hash: u64) -> u64 {
+    xxh3_64_with_seed(&store.0.to_le_bytes(), hash)
 }
 
 #[cfg(test)]
@@ -73,6 +129,32 @@ mod tests {
             assert_eq!(first.of(hash) != without_third.of(hash), first.of(hash) == Some(StoreId(3)));
         }
         assert!((1..=3).all(|store| (0..3000).filter(|hash| first.of(*hash) == Some(StoreId(store))).count() > 900));
+    }
+
+    #[test]
+    fn a_loopback_target_has_one_owner_on_its_host_and_others_only_report_the_loss_of_that_host() {
+        const STATES: [(Presence, bool); 4] =
+            [(Presence::Running, true), (Presence::Running, false), (Presence::Absent, false), (Presence::Lost, false)];
+        for (case, (first, second)) in STATES.into_iter().flat_map(|first| STATES.map(|second| (first, second))).enumerate() {
+            let nodes = [(1, "a", first), (2, "a", second), (3, "b", STATES[0]), (4, "c", STATES[0])];
+            let resident = |(store, host, (presence, _)): (u64, &str, _)| {
+                (StoreId(store), crate::hosts::Resident { name: store.to_string(), host: host.to_owned(), presence })
+            };
+            let hosts = Hosts { residents: nodes.map(resident).into(), of_port: [(1, "a".to_owned())].into() };
+            let entry = Entry::new("w", 0, crate::list::testing::target(&case.to_string(), "http://localhost:1/"));
+            let claim = |(own, _, (presence, is_fit)): (u64, &str, (Presence, bool))| {
+                let fit = nodes.iter().filter(|node| node.0 != own && node.2.1).map(|node| other(node.0, Some(version(1)), false));
+                let owners = Owners::new(StoreId(own), is_fit, &Vec::from_iter(fit), "w", version(1)).with_hosts(hosts.clone());
+                let owns = presence == Presence::Running && owners.of_target(&entry) == Some(StoreId(own));
+                owns.then(|| (owners.location(StoreId(own), &entry), is_fit))
+            };
+            let claims: Vec<_> = nodes.into_iter().filter_map(claim).collect();
+            match first.max(second) {
+                (Presence::Running, is_fit) => assert_eq!(claims, [(Location::OwnHost, is_fit)]),
+                (Presence::Absent, _) => assert_eq!(claims, []),
+                (Presence::Lost, _) => assert!(matches!(claims[..], [(Location::LostHost(_), _)]), "{claims:?}"),
+            }
+        }
     }
 
     #[test]

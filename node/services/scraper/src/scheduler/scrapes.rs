@@ -1,6 +1,7 @@
 //! The scrapes of one target: the request, the decision whether its result counts, and the samples.
 
 use super::contact::{CONFIRMATION_MAX, Contact};
+use super::ownership::Location;
 use super::slots::Slots;
 use crate::list::{Entry, Shared, Spec};
 use crate::queue::{self, Write, WriteStatus};
@@ -39,6 +40,7 @@ pub(super) struct Member {
     pub(super) entry: Shared<Entry>,
     /// Set while the pool exceeds its `target_limit`.
     pub(super) limit_error: Option<Arc<str>>,
+    pub(super) location: Location,
 }
 
 impl Member {
@@ -157,7 +159,10 @@ impl Scraped {
 
     async fn scrape(&self, node: &Arc<ScraperHandle>, slots: Slots, slot_ms: i64) {
         let members = Arc::clone(&self.members.lock());
-        let due: Vec<&Member> = members.iter().filter(|member| slots.includes(slot_ms, member.entry.target.interval_ms)).collect();
+        let due: Vec<&Member> = members
+            .iter()
+            .filter(|member| member.location != Location::OtherHost && slots.includes(slot_ms, member.entry.target.interval_ms))
+            .collect();
         let requests = join_all(due.iter().map(|member| self.request(node, member, slots, slot_ms)));
         let (mut tracked, fetched) = tokio::join!(self.series.lock(), requests);
         let fetched: Vec<Fetched<'_>> = fetched.into_iter().flatten().collect();
@@ -199,7 +204,8 @@ impl Scraped {
             }
         };
         let time_ms = super::now_ms(node).filter(|now_ms| slots.is_in_time(slot_ms, *now_ms))?;
-        if let Some(error) = &member.limit_error {
+        let host_error = if let Location::LostHost(error) = &member.location { Some(error) } else { None };
+        if let Some(error) = member.limit_error.as_ref().or(host_error) {
             return Some(Fetched { member, rules, time_ms, duration: Duration::ZERO, result: Err(error.to_string()), is_too_large: false });
         }
         let start = node.local.clock().monotonic();
@@ -235,6 +241,9 @@ impl Scraped {
             let result = Box::pin(node.fetcher().scrape(&node.caller(&member.spec.access), member.spec.job(), &member.entry.target)).await;
             Exchange { result, end: node.local.clock().monotonic() }
         };
+        if member.location == Location::OwnHost {
+            return Some(request.await);
+        }
         let is_unanswered = |exchange: &Exchange| exchange.result.as_ref().is_err_and(FetchError::is_unanswered);
         // A target that is always slow needs no probe in every slot.
         let usual_seconds =

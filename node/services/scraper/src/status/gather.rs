@@ -2,7 +2,8 @@
 
 use super::{Filter, Outcome, Outcomes, PoolStatus, Report, Status, TargetStatus};
 use crate::definitions::Problem;
-use crate::list::List;
+use crate::hosts::Hosts;
+use crate::list::{List, ListedPool};
 use crate::rpc::{Message, ask, ask_leader};
 use crate::scheduler::{Owners, fit_others};
 use crate::supervisor::scraped_workspaces;
@@ -10,7 +11,7 @@ use crate::{ScraperHandle, sync};
 use db_client::CallError;
 use futures::future::{BoxFuture, join_all};
 use model::StoreId;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Gathers the status. A workspace that has nothing to scrape has an empty one.
 ///
@@ -39,7 +40,12 @@ pub fn gather<'a>(node: &'a ScraperHandle, workspace: &'a str, filter: &'a Filte
         let owners =
             planned.unwrap_or_else(|| Owners::new(node.local.store_id(), node.local.is_fit(), &fit_others(node), workspace, list.version));
 
-        let asked = if filter.active && !list.pools.is_empty() { owners.stores() } else { &[] };
+        let owners = owners.with_hosts(Hosts::of(node, workspace));
+        let mut asked = BTreeSet::new();
+        if filter.active && !list.pools.is_empty() {
+            let placed = list.pools.values().flat_map(ListedPool::entries).filter(|entry| owners.hosts().of_target(entry).is_some());
+            asked.extend(owners.stores().iter().copied().chain(placed.filter_map(|entry| owners.of_target(entry))));
+        }
         let (mut outcomes, mut missing_nodes) = (HashMap::<u64, Outcome>::new(), Vec::new());
         for (store, result) in asked.iter().zip(join_all(asked.iter().map(|store| outcomes_of(node, *store, workspace, filter))).await) {
             missing_nodes.extend(result.is_err().then(|| name(*store)));
@@ -51,8 +57,7 @@ pub fn gather<'a>(node: &'a ScraperHandle, workspace: &'a str, filter: &'a Filte
             }
         }
         let filter = filter.clone();
-        let assemble =
-            move || Status { missing_nodes, ..assemble(&list, report, &filter, outcomes, |hash| names.get(&owners.of(hash)?).cloned()) };
+        let assemble = move || Status { missing_nodes, ..assemble(&list, report, &filter, outcomes, &owners, &names) };
         base::task::blocking(assemble).await.map_err(CallError::unavailable)
     })
 }
@@ -72,7 +77,8 @@ fn assemble(
     mut report: Report,
     filter: &Filter,
     mut outcomes: HashMap<u64, Outcome>,
-    owner: impl Fn(u64) -> Option<String>,
+    owners: &Owners,
+    names: &BTreeMap<StoreId, String>,
 ) -> Status {
     let mut pools = Vec::new();
     for (name, pool) in list.pools.iter().filter(|(name, _)| filter.has_pool(name)) {
@@ -81,7 +87,8 @@ fn assemble(
             let (last, metadata) = outcomes.remove(&entry.id_in(name)).map(|outcome| (outcome.last, outcome.metadata)).unzip();
             active.push(TargetStatus {
                 target: entry.complete_target(),
-                node: owner(entry.hash),
+                node: owners.of_target(entry).and_then(|store| names.get(&store).cloned()),
+                host: owners.hosts().of_target(entry).map(str::to_owned),
                 last,
                 metadata: metadata.unwrap_or_default(),
             });
