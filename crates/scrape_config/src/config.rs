@@ -125,7 +125,10 @@ impl Config {
         config.alerting = alertmanagers::parse(&file, &config.global, &mut reader)?;
         otlp::check(&file, config.global.has_legacy_names())?;
         config.otlp = file.node("otlp").cloned();
-        config.remote_write = remote_write::parse(&file, &config.external_labels, config.global.has_legacy_names(), &mut reader)?;
+        // The stored configuration of a scraper may have an empty section of any type.
+        if !reader.is_tenant() {
+            config.remote_write = remote_write::parse(&file, &config.external_labels, config.global.has_legacy_names(), &mut reader)?;
+        }
         for (key, reason) in IGNORED {
             reader.ignore(&file, key, reason);
         }
