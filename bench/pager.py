@@ -78,7 +78,7 @@ def serve(world: World) -> str:
 
         def do_POST(self) -> None:
             body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-            if body["status"] == "firing":
+            if body["status"] == "firing" and not body["groupLabels"]["alertname"].startswith("Flotilla"):
                 world.pages.setdefault((body["groupLabels"]["server"], body["groupLabels"]["alertname"]), time.time())
             self.send_response(200)
             self.end_headers()

@@ -340,6 +340,7 @@ async fn start<H: Host>(
     database::open_meta(&services.db, heard.is_some()).await?;
     keys::restart::note_stored(node.storage());
     api::admin::health::report_certificates(&node, tls);
+    access::grants::enforce(&node);
     services.db.spawn_tasks();
     services.spawn_tasks(machines);
     spawn_tasks(&node);
@@ -374,6 +375,7 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
     tasks.spawn("agreement", api::admin::health::compare_with_cluster(Arc::clone(node)));
     tasks.spawn("audit log", access::recorder::run(Arc::clone(node)));
     tasks.spawn("identity sync", access::freshness::run(Arc::clone(node)));
+    tasks.spawn("addresses of workspaces", access::addresses::run(Arc::clone(node)));
     tasks.spawn("issuers", access::issuers::run(Arc::clone(node)));
 }
 

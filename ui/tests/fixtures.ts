@@ -20,7 +20,7 @@ export const test = base.extend<Fixtures, { cluster: Cluster }>({
     async ({}, provide) => {
       const cluster = new Cluster();
       try {
-        await cluster.start("--egress.allow=127.0.0.2/32");
+        await cluster.start();
         await provide(cluster);
       } finally {
         await cluster.stop();

@@ -24,6 +24,7 @@ mod render;
 mod response;
 mod rocketchat;
 mod section;
+mod servers;
 mod slack;
 mod sns;
 mod structured;
@@ -44,6 +45,7 @@ pub use message::{Content, HttpMessage, Message};
 pub use redact::redact;
 pub use render::{Notification, render};
 pub use response::{Protocol, Rejection, xml_element};
+pub use servers::Server;
 pub use sns::{AwsCredentials, AwsRole, AwsSigning};
 pub use webhook::webhook_body;
 

@@ -22,6 +22,7 @@
 //!
 //! The rules are in the crate `auth`; the directory is part of the meta group's state.
 
+pub mod addresses;
 pub mod admin;
 pub(crate) mod body;
 pub mod change;
@@ -32,7 +33,7 @@ mod dry_run;
 pub(crate) mod first_write;
 pub mod freshness;
 pub mod gate;
-pub(crate) mod grants;
+pub mod grants;
 pub mod issuers;
 mod journal;
 mod namesakes;

@@ -77,7 +77,7 @@ async fn serve(
         E::Explain => history::explain(node, workspace, &params).await,
         E::TestReceiver => test_notification::post(node, workspace, &params).await,
         E::GetConfiguration => Ok(configuration::get(node, workspace, granted.hides_secrets).await),
-        E::SetConfiguration => Ok(configuration::set(node, workspace, body, expectation()).await),
+        E::SetConfiguration => Ok(configuration::set(node, granted, workspace, body, expectation()).await),
         E::DeleteConfiguration => Ok(configuration::delete(node, workspace, expectation()).await),
     }
 }

@@ -37,7 +37,7 @@ pub(crate) async fn answer(
         UiEndpoint::CheckAccess => permissions::check(node, &request.into_parts().0),
         UiEndpoint::PolicyDocument => policy_document::answer(node, request.into_parts().0).await,
         UiEndpoint::CheckRules => rule_check::answer(node, request).await,
-        UiEndpoint::CheckAlertmanager => alertmanager_check::answer(node, workspace, request).await,
+        UiEndpoint::CheckAlertmanager => alertmanager_check::answer(node, &granted, workspace, request).await,
     }
 }
 

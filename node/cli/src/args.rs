@@ -240,6 +240,8 @@ pub enum CtlCommand {
     Undo(super::ctl::UndoArgs),
     /// List, show, compare or revert earlier versions of the rules, the Alertmanager configuration, the ingest rules and the forwarding.
     Versions(super::ctl::VersionsArgs),
+    /// List the grants of rules, scrapers and destinations, take over lapsed ones, and end the addresses that workspaces have kept.
+    Grants(super::ctl::GrantsArgs),
     /// Create, list, verify, remove and restore backups.
     Backup(super::ctl::backup::BackupArgs),
     /// Show, configure and verify the days in the cold store.

@@ -15,6 +15,7 @@ mod confirm;
 mod cost;
 mod debug;
 pub mod forward;
+mod grants;
 mod health;
 mod ingest_rules;
 mod kubernetes;
@@ -45,6 +46,7 @@ pub use cold::ColdArgs;
 pub use cost::dashboards::DashboardsArgs;
 pub use cost::{CostArgs, CostError};
 pub use debug::{BundleError, DebugCommand};
+pub use grants::GrantsArgs;
 pub use kubernetes::{KubernetesArgs, KubernetesError};
 pub use otlp::OtlpArgs;
 pub use query::QueryArgs;
@@ -173,6 +175,7 @@ fn execute(args: &CtlArgs, recover_data: RecoverData) -> Result<String, CtlError
         CtlCommand::Dashboards(command) => return runtime.block_on(cost::dashboards::run(args, command)),
         CtlCommand::Alerts(command) => return runtime.block_on(alerts::run(args, command)),
         CtlCommand::Alertmanager(command) => return runtime.block_on(versions::reporting_removed(args, alertmanager::run(args, command))),
+        CtlCommand::Grants(command) => return runtime.block_on(grants::run(args, command)),
         CtlCommand::Undo(command) => return runtime.block_on(undo::run(args, command)),
         CtlCommand::Versions(command) => return runtime.block_on(versions::run(args, command)),
         _ => {}
@@ -320,6 +323,7 @@ fn request(command: &CtlCommand) -> (Method, String, Vec<(&'static str, String)>
         | CtlCommand::Limits { .. }
         | CtlCommand::Windows { .. }
         | CtlCommand::Retention(_)
+        | CtlCommand::Grants(_)
         | CtlCommand::Undo(_)
         | CtlCommand::Versions(_)
         | CtlCommand::IngestRules(_)

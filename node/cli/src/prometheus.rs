@@ -61,7 +61,6 @@ Only in Flotilla:
 --auth=off                             Allow all changes to anyone
 --web.enable-quit                      Allow /-/quit
 --alertmanager.label-metrics           Count notifications by Alertmanager, as the Prometheus mixin expects
---self-metrics.external-alertmanagers  Send Flotilla's own alerts to the Alertmanagers of the configuration
 --confirm-retention-size               Apply the size limit to a data directory of version 0.3.0";
 
 /// Arguments of `flotilla prometheus`.

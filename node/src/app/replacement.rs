@@ -8,7 +8,6 @@ mod tool;
 pub(super) mod trial;
 
 use api::ApiHandle;
-use api::replacement::notes;
 use api::server::router::Shared;
 use base::config::{Address, Replacement};
 use imported::{DirectoryPart, Imported};
@@ -35,8 +34,7 @@ pub(super) async fn run(node: Arc<ApiHandle>, shared: Shared, replacement: Repla
             if replacement.trial.is_none() {
                 tokio::join!(Box::pin(snapshot::serve(&node, &shared, &replacement.tsdb_path)), watch_directory(&node, &replacement));
             }
-        },
-        warn_of_own_alerts(&node)
+        }
     );
 }
 
@@ -47,15 +45,6 @@ pub(super) async fn resolve_as_go(address: Address) -> Address {
         Some(ip) if ip.is_unspecified() => Address::new("::", address.port()),
         Some(ip) => Address::new(ip.to_string(), address.port()),
         None => address,
-    }
-}
-
-async fn warn_of_own_alerts(node: &ApiHandle) {
-    loop {
-        if let Some(warning) = notes::own_alerts(node, &node.cluster().meta().get()) {
-            return tracing::warn!("{warning}");
-        }
-        tokio::time::sleep(DIRECTORY_CHECK).await;
     }
 }
 

@@ -36,7 +36,7 @@ def main():
     url = f"http://{sink.address}"
     webhooks = [{"url": f"{url}/{name}/{SECRET}"} for name in ["hangs", "flaky", "limited", "healthy"]]
     webhooks.append({"url": f"{url}/slow/{SECRET}", "timeout": "1s"})
-    webhooks.append({"url": f"http://127.0.0.1:{urllib.parse.urlsplit(node).port + 1}/{SECRET}"})
+    webhooks.append({"url": f"http://localhost:{urllib.parse.urlsplit(node).port + 1}/{SECRET}"})
     receiver = {
         "name": "failing",
         "webhook_configs": webhooks,

@@ -96,7 +96,7 @@ async fn check_system(node: &Secured) {
 
 #[tokio::test]
 async fn secrets_denied_namespaces_and_system_are_protected_on_every_route() {
-    let node = Secured::start(&["--web.enable-admin-api"]).await;
+    let node = Secured::start(&["--web.enable-admin-api", "--egress.allow=127.0.0.1"]).await;
     check_secrets(&node).await;
     check_namespaces(&node).await;
     check_system(&node).await;

@@ -206,7 +206,7 @@ async fn check_settings_and_policies(root: &Client<'_>, world: &World) {
 #[tokio::test]
 async fn of_two_racing_edits_exactly_one_wins() {
     let dir = tempfile::tempdir().unwrap();
-    let up = Up::with_auth(3, &dir, &[]);
+    let up = Up::with_auth(3, &dir, &["--egress.allow=127.0.0.1"]);
     let caller = Caller::new(&up);
     let (root, world) = (Client { caller: &caller, token: None }, World::new(&up));
     let has_etag = || async { (!root.get("/workspaces/default/limits").await.etag().is_empty()).then_some(()) };

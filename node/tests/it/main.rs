@@ -4,6 +4,7 @@
 
 mod access;
 mod access_audit;
+mod access_authors;
 mod access_dry_run;
 mod access_grants;
 mod access_policies;

@@ -143,7 +143,7 @@ const DOCUMENTS: [[&str; 5]; 4] = [
 
 #[tokio::test]
 async fn every_document_reverts_with_its_secrets_and_needs_the_action_of_the_original_change() {
-    let node = Secured::start(&["--web.enable-admin-api=true"]).await;
+    let node = Secured::start(&["--web.enable-admin-api=true", "--egress.allow=127.0.0.1"]).await;
     let allow = |actions: Value| json!([{"Effect": "Allow", "Action": actions, "Resource": "*"}]);
     let outsider = node.user("outsider", allow(json!(["aps:DescribeWorkspace"]))).await;
     let reader = node.user("reader", allow(json!(["aps:Describe*", "aps:Get*", "aps:QueryMetrics"]))).await;

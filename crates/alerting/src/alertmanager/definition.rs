@@ -26,6 +26,12 @@ pub enum DefinitionError {
     /// The outer document is not YAML.
     #[error(transparent)]
     Yaml(#[from] yaml::Error),
+    /// Its author may not have notifications sent to one of its addresses.
+    #[error("{reason}")]
+    Denied {
+        /// The receiver, and what the egress policy says.
+        reason: String,
+    },
     /// It is a plain `alertmanager.yml`.
     #[error("this is a plain alertmanager.yml; indent it under `alertmanager_config: |`, or load it with `flotilla ctl alertmanager load`")]
     NotWrapped,

@@ -22,8 +22,8 @@ const GREEN: u32 = 0x002E_CC71;
 
 #[derive(Debug)]
 pub(super) struct Discord {
-    http: Arc<HttpConfig>,
-    url: Secret,
+    pub(super) http: Arc<HttpConfig>,
+    pub(super) url: Secret,
     content: String,
     title: String,
     message: String,

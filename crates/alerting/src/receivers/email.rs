@@ -70,7 +70,7 @@ enum Threading {
 
 #[derive(Debug)]
 pub(super) struct Email {
-    server: SmtpServer,
+    pub(super) server: SmtpServer,
     from: String,
     to: String,
     headers: BTreeMap<String, String>,

@@ -15,8 +15,8 @@ const BODY_BYTES_MAX: usize = 512 << 10;
 
 #[derive(Debug)]
 pub(super) struct IncidentIo {
-    http: Arc<HttpConfig>,
-    url: Secret,
+    pub(super) http: Arc<HttpConfig>,
+    pub(super) url: Secret,
     token: Option<Secret>,
     /// 0 means no limit.
     alerts_max: usize,

@@ -23,8 +23,8 @@ const TEXT: Limit = Limit::chars(16_383);
 
 #[derive(Debug)]
 pub(super) struct Mattermost {
-    http: Arc<HttpConfig>,
-    url: Secret,
+    pub(super) http: Arc<HttpConfig>,
+    pub(super) url: Secret,
     post: Members,
     /// The text above the attachments.
     text: String,

@@ -32,8 +32,8 @@ const RESPONDERS_MAX: usize = 50;
 
 #[derive(Debug)]
 pub(super) struct OpsGenie {
-    http: Arc<HttpConfig>,
-    url: Secret,
+    pub(super) http: Arc<HttpConfig>,
+    pub(super) url: Secret,
     key: Secret,
     message: String,
     source: String,

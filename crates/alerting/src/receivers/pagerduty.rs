@@ -26,8 +26,8 @@ const DEFAULT_LISTS: [(&str, &str); 2] = [("firing", "{{ .Alerts.Firing | toJson
 
 #[derive(Debug)]
 pub(super) struct PagerDuty {
-    http: Arc<HttpConfig>,
-    url: Secret,
+    pub(super) http: Arc<HttpConfig>,
+    pub(super) url: Secret,
     key: Secret,
     is_v1: bool,
     client: Members,

@@ -23,7 +23,7 @@ const URL: Limit = Limit::chars(512);
 
 #[derive(Debug)]
 pub(super) struct Pushover {
-    http: Arc<HttpConfig>,
+    pub(super) http: Arc<HttpConfig>,
     user_key: Secret,
     token: Secret,
     title: String,

@@ -21,8 +21,8 @@ const TITLE: Limit = Limit::chars(1024);
 
 #[derive(Debug)]
 pub(super) struct RocketChat {
-    http: Arc<HttpConfig>,
-    url: Secret,
+    pub(super) http: Arc<HttpConfig>,
+    pub(super) url: Secret,
     token_id: Secret,
     token: Secret,
     message: Members,

@@ -27,8 +27,8 @@ const UPDATED_MESSAGE_TEXT: Limit = Limit::bytes(4000);
 
 #[derive(Debug)]
 pub(super) struct Slack {
-    http: Arc<HttpConfig>,
-    url: Secret,
+    pub(super) http: Arc<HttpConfig>,
+    pub(super) url: Secret,
     app_token: Option<Secret>,
     message: Members,
     attachment: Members,

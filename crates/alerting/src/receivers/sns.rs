@@ -58,10 +58,10 @@ pub struct AwsRole {
 
 #[derive(Debug)]
 pub(super) struct Sns {
-    http: Arc<HttpConfig>,
-    url: Secret,
+    pub(super) http: Arc<HttpConfig>,
+    pub(super) url: Secret,
     has_api_url: bool,
-    credentials: AwsCredentials,
+    pub(super) credentials: AwsCredentials,
     /// The key, the request parameter and the template.
     destination: (&'static str, &'static str, String),
     subject: String,

@@ -18,8 +18,8 @@ const TEXT: Limit = Limit { max: 24_500, ..TITLE };
 
 #[derive(Debug)]
 pub(super) struct Teams {
-    http: Arc<HttpConfig>,
-    url: Secret,
+    pub(super) http: Arc<HttpConfig>,
+    pub(super) url: Secret,
     title: String,
     text: String,
 }

@@ -18,8 +18,8 @@ const MESSAGE: Limit = Limit::chars(4096);
 
 #[derive(Debug)]
 pub(super) struct Telegram {
-    http: Arc<HttpConfig>,
-    url: Secret,
+    pub(super) http: Arc<HttpConfig>,
+    pub(super) url: Secret,
     token: Secret,
     chat_id: i64,
     thread_id: i64,

@@ -20,8 +20,8 @@ const STATE_MESSAGE: Limit = Limit::chars(20_480);
 
 #[derive(Debug)]
 pub(super) struct VictorOps {
-    http: Arc<HttpConfig>,
-    url: Secret,
+    pub(super) http: Arc<HttpConfig>,
+    pub(super) url: Secret,
     key: Secret,
     routing_key: Secret,
     message_type: String,

@@ -17,8 +17,8 @@ const MESSAGE: Limit = Limit::bytes(7439);
 
 #[derive(Debug)]
 pub(super) struct Webex {
-    http: Arc<HttpConfig>,
-    url: Secret,
+    pub(super) http: Arc<HttpConfig>,
+    pub(super) url: Secret,
     room_id: String,
     message: String,
 }

@@ -18,8 +18,8 @@ const KEYS: &str = "send_resolved http_config url url_file max_alerts timeout pa
 
 #[derive(Debug)]
 pub(super) struct Webhook {
-    http: Arc<HttpConfig>,
-    url: Secret,
+    pub(super) http: Arc<HttpConfig>,
+    pub(super) url: Secret,
     /// 0 means no limit.
     alerts_max: usize,
     payload: Option<Node>,

@@ -42,7 +42,8 @@ pub(crate) fn effect(endpoint: Endpoint, action: Action) -> Effect {
         E::Undo(_) if action.is_read() => Effect::None,
         E::Undo(_) => Effect::ChangesAll,
         E::Grants(GrantEndpoint::ListGrants | GrantEndpoint::EndScraperGrant) => Effect::None,
-        E::Grants(GrantEndpoint::EndRuleGrant) => Effect::ChangesAll,
+        E::Grants(GrantEndpoint::ListKeptAddresses | GrantEndpoint::EndKeptAddresses) => Effect::None,
+        E::Grants(GrantEndpoint::EndRuleGrant | GrantEndpoint::TakeOverGrants) => Effect::ChangesAll,
         // A destination gets all series, and its refusals quote their labels.
         E::Forwarding(_) => Effect::ReadsAll,
         E::Prometheus(endpoint) => of_prometheus(endpoint),

@@ -1,8 +1,9 @@
 //! Grants: rules that read another workspace, scrapers that use a source, and remote write destinations. They run without a
-//! principal, on the permission that their author had when storing them.
+//! principal, on the permission that their author had when storing them. Rules and destinations are suspended while the author lacks it.
 
 use super::decide::Decider;
 use super::subject::Subject;
+use super::{Granted, addresses};
 use crate::ApiHandle;
 use crate::amp::{ControlError, scrapers};
 use crate::http::error::{ApiError, ErrorType};
@@ -18,11 +19,14 @@ use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse, Response};
 use cluster::meta_client::{newest, propose};
 use cluster::propagation;
+use db_client::authors::{GrantPolicy, GrantUse};
 use meta::forwarding::Origin;
-use meta::grants::Author;
-use meta::{MetaCommand, MetaState};
+use meta::grants::{Author, Grantee, TakeOver};
+use meta::service::ServiceCommand;
+use meta::{LEVEL_SAFE_DEFAULTS, MetaCommand, MetaState};
 use serde::Serialize;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 /// The workspaces that the warning names.
 const NAMED_MAX: usize = 5;
@@ -40,6 +44,8 @@ struct Grant<'a> {
     author: Option<String>,
     /// Why the author could not store it now.
     lapsed: Option<String>,
+    #[serde(skip)]
+    stored_by: Option<&'a Author>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -58,25 +64,72 @@ enum Holder<'a> {
 }
 
 impl<'a> Grant<'a> {
-    fn new(node: &ApiHandle, holder: Holder<'a>, workspace: &'a str, source: &'a str, author: Option<&Author>) -> Self {
-        let mut grant = Self { holder, workspace, source, author: None, lapsed: None };
-        let Some(Author { identity, source_ip, is_tls }) = author else { return grant };
-        // Policies do not depend on the credential, and a session policy only narrowed what the identity could do.
-        let principal = Principal { identity: identity.clone(), credential: Credential::RootKey, session_policy: None, expires_ms: None };
-        grant.author = Some(principal.arn(node.gate().home()).to_string());
-        if node.gate().is_on() {
-            let denial = |decider: &Decider<'_>| match holder {
-                Holder::Rules { .. } => decider.source_denial(source),
-                Holder::Scraper { .. } => decider.scraper_denial(source, workspace),
-                Holder::Destination { .. } => {
-                    let put = Subject::plain(Action::PutForwarding, Some(workspace), decider.view.home);
-                    decider.decide(None, &put).denial.or_else(|| decider.source_denial(workspace))
-                }
-            };
-            grant.lapsed =
-                node.gate().with_decider(node, &principal, Environment::at(node.cluster().clock().now_ms(), *source_ip, *is_tls), denial);
-        }
+    fn new(node: &ApiHandle, holder: Holder<'a>, workspace: &'a str, source: &'a str, author: Option<&'a Author>) -> Self {
+        let mut grant = Self { holder, workspace, source, author: None, lapsed: None, stored_by: author };
+        grant.author = author.map(|author| principal_of(author).arn(node.gate().home()).to_string());
+        grant.lapsed = author.and_then(|author| lapse(node, author, |decider| grant.denial(decider)));
         grant
+    }
+
+    /// Returns why a principal could not store it.
+    fn denial(&self, decider: &Decider<'_>) -> Option<String> {
+        match self.holder {
+            Holder::Rules { .. } => use_denial(decider, GrantUse::Read(self.source)),
+            Holder::Scraper { .. } => decider.scraper_denial(self.source, self.workspace),
+            Holder::Destination { .. } => use_denial(decider, GrantUse::Forward(self.workspace)),
+        }
+    }
+
+    /// Returns what has this grant, as far as a principal could store it. A group has one author for all its sources.
+    fn grantees(&self, meta: &MetaState, decider: &Decider<'_>) -> Vec<Grantee> {
+        match self.holder {
+            _ if self.denial(decider).is_some() => Vec::new(),
+            Holder::Rules { namespace } => {
+                let Some(namespace) = namespace else { return Vec::new() };
+                let may_read = |source: &String| source == self.workspace || decider.source_denial(source).is_none();
+                let groups = meta.workspaces.get(self.workspace).and_then(|record| record.service.rule_authors.get(namespace));
+                let taken =
+                    groups.into_iter().flatten().filter(|(_, one)| one.sources.contains(self.source) && one.sources.iter().all(may_read));
+                taken.map(|(name, _)| Grantee::Group { namespace: namespace.to_owned(), name: name.clone() }).collect()
+            }
+            Holder::Scraper { id } => vec![Grantee::Scraper { id: id.to_owned() }],
+            Holder::Destination { .. } => vec![Grantee::Forwarding],
+        }
+    }
+}
+
+/// Policies do not depend on the credential, and a session policy only narrowed what the identity could do.
+fn principal_of(author: &Author) -> Principal {
+    Principal { identity: author.identity.clone(), credential: Credential::RootKey, session_policy: None, expires_ms: None }
+}
+
+/// Returns the `denial` of a request that the author would make now.
+fn lapse(node: &ApiHandle, author: &Author, denial: impl FnOnce(&Decider<'_>) -> Option<String>) -> Option<String> {
+    let environment = Environment::at(node.cluster().clock().now_ms(), author.source_ip, author.is_tls);
+    node.gate().is_on().then(|| node.gate().with_decider(node, &principal_of(author), environment, denial)).flatten()
+}
+
+fn use_denial(decider: &Decider<'_>, usage: GrantUse<'_>) -> Option<String> {
+    match usage {
+        GrantUse::Read(source) => decider.source_denial(source),
+        GrantUse::Forward(workspace) => {
+            let put = Subject::plain(Action::PutForwarding, Some(workspace), decider.view.home);
+            decider.decide(None, &put).denial.or_else(|| decider.source_denial(workspace))
+        }
+    }
+}
+
+impl GrantPolicy for ApiHandle {
+    /// Nothing is suspended before it can be taken over.
+    fn suspends(&self, author: &Author, usage: GrantUse<'_>) -> bool {
+        self.cluster().meta().get().level >= LEVEL_SAFE_DEFAULTS && lapse(self, author, |decider| use_denial(decider, usage)).is_some()
+    }
+}
+
+/// Has the services ask the policies about their grants. Must precede their tasks.
+pub fn enforce(node: &Arc<ApiHandle>) {
+    for grants in [&node.rules().grants, &node.forward().grants] {
+        grants.set_policy(Arc::<ApiHandle>::downgrade(node));
     }
 }
 
@@ -124,7 +177,8 @@ pub(crate) fn warnings(node: &ApiHandle, meta: &MetaState) -> Vec<String> {
     let more = if workspaces.len() > NAMED_MAX { " and others" } else { "" };
     let named = workspaces.into_iter().take(NAMED_MAX).collect::<Vec<_>>().join(", ");
     vec![format!(
-        "rules, scrapers or destinations of {named}{more} still run although their authors have lost the permission; see GET /cluster/grants"
+        "the authors of rules, scrapers or destinations of {named}{more} have lost the permission, which suspends rules and destinations; \
+         see `flotilla ctl grants`"
     )]
 }
 
@@ -133,6 +187,7 @@ pub(crate) async fn answer(
     node: &ApiHandle,
     endpoint: GrantEndpoint,
     path: &HashMap<String, String>,
+    granted: &Granted,
     request: Request<Body>,
 ) -> Result<Response, ApiError> {
     let params = Params::new(request.uri().query().unwrap_or(""), None)?;
@@ -146,6 +201,21 @@ pub(crate) async fn answer(
             let (mut listed, source) = (grants(node, &meta, workspace), params.get("source"));
             listed.retain(|grant| source.is_empty() || grant.source == source);
             return Ok(respond::json(success(listed)));
+        }
+        GrantEndpoint::TakeOverGrants => {
+            take_over(node, &meta, granted, workspace).await?;
+            let meta = newest(node.cluster()).await.map_err(unavailable)?;
+            propagation::wait(node.cluster()).await;
+            return Ok(respond::json(success(grants(node, &meta, workspace))));
+        }
+        GrantEndpoint::ListKeptAddresses => {
+            let kept = meta.workspaces.values().map(|record| (&record.id, &record.service.egress.kept));
+            return Ok(respond::json(success(kept.filter(|(_, kept)| !kept.is_empty()).collect::<BTreeMap<_, _>>())));
+        }
+        GrantEndpoint::EndKeptAddresses => {
+            let ended = end_addresses(node, &meta, part("workspace"), params.get("address")).await?;
+            propagation::wait(node.cluster()).await;
+            return Ok(respond::json(success(ended)));
         }
         GrantEndpoint::EndRuleGrant => end_rules(node, &meta, part("workspace"), part("reader")).await?,
         GrantEndpoint::EndScraperGrant => {
@@ -164,4 +234,38 @@ async fn end_rules(node: &ApiHandle, meta: &MetaState, source: &str, reader: &st
     }
     let command = MetaCommand::EndRuleSource { source: source.to_owned(), reader: reader.to_owned() };
     propose(node.cluster(), command).await.map(drop).map_err(unavailable)
+}
+
+/// Makes the caller the author of the lapsed grants that it could store itself.
+async fn take_over(node: &ApiHandle, meta: &MetaState, granted: &Granted, only: Option<&str>) -> Result<(), ApiError> {
+    let Some(to) = granted.author() else { return Ok(()) };
+    let mut taken = BTreeMap::<&str, Vec<TakeOver>>::new();
+    for grant in grants(node, meta, only).into_iter().filter(|grant| grant.lapsed.is_some()) {
+        let grantees = granted.ask(node, |decider, _| grant.grantees(meta, decider)).unwrap_or_default();
+        for grantee in grantees {
+            taken.entry(grant.workspace).or_default().extend(grant.stored_by.map(|from| TakeOver {
+                grantee,
+                from: from.clone(),
+                to: to.clone(),
+            }));
+        }
+    }
+    if !taken.is_empty() && meta.level < LEVEL_SAFE_DEFAULTS {
+        return Err(ApiError::bad_data("grants can be taken over once all nodes are upgraded; until then, store them again"));
+    }
+    for (id, grants) in taken {
+        addresses::change(node, id, ServiceCommand::TakeOver { grants }).await?;
+    }
+    Ok(())
+}
+
+/// Ends the exception for one kept address of a workspace, or for all if `address` is empty. Returns them.
+async fn end_addresses(node: &ApiHandle, meta: &MetaState, id: &str, address: &str) -> Result<BTreeSet<String>, ApiError> {
+    let kept = meta.workspaces.get(id).into_iter().flat_map(|record| &record.service.egress.kept);
+    let servers: BTreeSet<String> = kept.filter(|server| address.is_empty() || *server == address).cloned().collect();
+    if servers.is_empty() {
+        return Err(ApiError::new(ErrorType::NotFound, format_args!("workspace {id} has kept no such address")));
+    }
+    addresses::change(node, id, ServiceCommand::Egress { command: meta::egress::Command::End { servers: servers.clone() } }).await?;
+    Ok(servers)
 }

@@ -2,6 +2,7 @@
 
 use super::rule_lists::{replace, success};
 use crate::ApiHandle;
+use crate::access::addresses::{self, Servers};
 use crate::access::{Granted, Refusal};
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
@@ -25,6 +26,7 @@ use model::labels::quote;
 use model::time::format_time;
 use scrape_config::config::redact;
 use scrape_config::config::remote_write::{TENANT_BYTES_MAX, parse_tenant};
+use scrape_config::destination::Destination;
 use serde_json::json;
 use std::collections::HashMap;
 use yaml::{Kind, Node, PLACEHOLDER};
@@ -59,6 +61,7 @@ pub(crate) async fn answer(
     let (now, mut warnings) = (|| node.cluster().time().now().map_err(unavailable), Vec::new());
     let put =
         |names, configuration, author| Command::Put { origin: Origin::Api, names, configuration, author, from_ms: None, is_paused: false };
+    let mut signature = None;
     let command = match endpoint {
         E::GetDestinations => return show(node, workspace).await,
         E::ShowForwardingStatus => return Ok(success(json!(gather(node.forward(), workspace).await), None)),
@@ -66,16 +69,21 @@ pub(crate) async fn answer(
             let keys = node.storage().keys().document_keys(workspace).await.map_err(unavailable)?;
             let sealed = keys.seal_scraper(DOCUMENT_ID, &body);
             let has_deltas = workspace.service.otlp.delta == Delta::Counter;
-            let (names, notes) = node.cluster().compute(move || parse(&body, has_deltas)).await.map_err(unavailable)??;
+            let (destinations, notes) = node.cluster().compute(move || parse(&body, has_deltas)).await.map_err(unavailable)??;
             warnings.extend(notes);
-            put(names, Some(sealed), granted.author())
+            signature = Some(addresses::admit(node, granted, &id, Servers::of_destinations(node, &destinations)).await?);
+            put(destinations.into_iter().map(|destination| destination.name).collect(), Some(sealed), granted.author())
         }
         E::DeleteDestinations => put(Vec::new(), None, None),
         E::SeekDestination => Command::Seek { name, from_ms: seek_time(&Params::new(head.uri.query().unwrap_or(""), None)?, now()?)? },
         E::PauseDestination | E::ResumeDestination => Command::SetPaused { name, is_paused: endpoint == E::PauseDestination },
     };
     warnings.extend(abandoned(node, workspace, &command).await);
-    let changed = replace(node, &id, None, ServiceCommand::Forward { command: Box::new(command) }, now()?).await?;
+    let mut command = ServiceCommand::Forward { command: Box::new(command) };
+    if let Some(signature) = signature {
+        command = signature.sign(command);
+    }
+    let changed = replace(node, &id, None, command, now()?).await?;
     Ok(success(json!({"destinations": Vec::from_iter(changed.service.forwarding.destinations.keys())}), warnings))
 }
 
@@ -104,8 +112,8 @@ pub(super) fn without_secrets(bytes: &[u8]) -> String {
     redact(bytes).split_inclusive('\n').map(mark).collect()
 }
 
-/// Returns the names of the destinations, and the warnings.
-fn parse(body: &Bytes, has_deltas: bool) -> Result<(Vec<String>, Vec<String>), ApiError> {
+/// Returns the destinations, and the warnings.
+fn parse(body: &Bytes, has_deltas: bool) -> Result<(Vec<Destination>, Vec<String>), ApiError> {
     let (destinations, mut warnings) = parse_tenant(body).map_err(ApiError::bad_data)?;
     if has_deltas && destinations.iter().any(|destination| !destination.is_version_2) {
         warnings.push(DELTAS_WARNING.to_owned());
@@ -114,7 +122,7 @@ fn parse(body: &Bytes, has_deltas: bool) -> Result<(Vec<String>, Vec<String>), A
     if let Some(Node { line, .. }) = find_placeholder(&document.root) {
         return Err(ApiError::bad_data(format_args!("line {line}: replace the placeholder {PLACEHOLDER} with the value that it hides")));
     }
-    Ok((destinations.into_iter().map(|destination| destination.name).collect(), warnings))
+    Ok((destinations, warnings))
 }
 
 fn find_placeholder(node: &Node) -> Option<&Node> {

@@ -1,7 +1,7 @@
 //! Mimir's API for the Alertmanager configuration. It reads and writes the same definition as AMP's operations. Errors are plain text.
 
 use crate::ApiHandle;
-use crate::access::condition;
+use crate::access::{Granted, condition};
 use crate::amp::{ControlError, alertmanager as store};
 use crate::http::error::plain;
 use crate::http::respond;
@@ -48,14 +48,14 @@ pub(super) async fn get(node: &ApiHandle, workspace: &str, hides_secrets: bool) 
 }
 
 /// `POST`: creates or replaces the definition.
-pub(super) async fn set(node: &ApiHandle, workspace: &str, body: Bytes, expectation: Option<Expectation>) -> Response {
-    let warnings = match store::validate(node, workspace, body.clone()).await {
-        Ok(Ok(warnings)) => warnings,
+pub(super) async fn set(node: &ApiHandle, granted: &Granted, workspace: &str, body: Bytes, expectation: Option<Expectation>) -> Response {
+    let store::Valid { warnings, signature } = match store::validate(node, granted, workspace, body.clone()).await {
+        Ok(Ok(valid)) => valid,
         Ok(Err(error)) => return plain(StatusCode::BAD_REQUEST, &format!("error validating Alertmanager config: {error}")),
         Err(error) => return failure(error),
     };
     let created = |()| respond::json_with(StatusCode::CREATED, json!({"status": "success", "warnings": warnings}).to_string().into_bytes());
-    store::create_or_replace(node, workspace, STANDARD.encode(body), expectation).await.map_or_else(failure, created)
+    store::create_or_replace(node, workspace, STANDARD.encode(body), signature, expectation).await.map_or_else(failure, created)
 }
 
 /// `DELETE`: succeeds also if there is no definition.

@@ -30,11 +30,18 @@ pub(super) async fn load(node: &ApiHandle, workspace: &str) -> Result<(Loaded, O
         .ok()
         .and_then(Result::ok)
         .unwrap_or_else(|| node.cluster().meta().get());
-    let stored = meta.workspaces.get(workspace).and_then(|record| record.service.alert_manager.as_ref());
-    let stored =
-        contents::fetch_optional(node.cluster(), stored).await.map_err(|error| Error::new(StatusCode::SERVICE_UNAVAILABLE, error))?;
+    let (stored, owner) = match meta.workspaces.get(workspace) {
+        Some(record) => node.rule_definitions().alertmanager_definition(record).await?,
+        None => Default::default(),
+    };
+    let stored = contents::fetch_optional(node.cluster(), stored.as_ref())
+        .await
+        .map_err(|error| Error::new(StatusCode::SERVICE_UNAVAILABLE, error))?;
     let additions = node.rule_definitions().alertmanager_additions(workspace);
-    Ok(node.cluster().compute(move || (Loaded::parse(stored.as_ref()).with(additions), stored.map(|stored| stored.modified_ms))).await?)
+    Ok(node
+        .cluster()
+        .compute(move || (Loaded::parse(stored.as_ref()).with(owner, additions), stored.map(|stored| stored.modified_ms)))
+        .await?)
 }
 
 /// `GET status`. `uptime` is the time of the last change of the definition.
@@ -43,9 +50,16 @@ pub(super) async fn status(node: &ApiHandle, workspace: &str) -> Result<Response
     // The reason can quote a secret, so it needs the permission to describe the definition.
     let notice =
         if loaded.error.is_some() { "# The stored definition is invalid and not in use. Its status has the reason.\n" } else { "" };
+    // The caller may be unable to read the workspace that `system` has its definition from.
+    let owner = &loaded.owner.workspace;
+    let original = if owner == workspace || modified_ms.is_none() {
+        format!("{notice}{}", loaded.definition.config.redacted)
+    } else {
+        format!("# The definition of the workspace {owner} is in use.\n{}", Loaded::parse(None).definition.config.redacted)
+    };
     let body = json!({
         "cluster": {"status": "ready", "name": workspace, "peers": []},
-        "config": {"original": format!("{notice}{}", loaded.definition.config.redacted)},
+        "config": {"original": original},
         "uptime": format_time(modified_ms.unwrap_or_else(|| node.cluster().clock().now_ms())),
         "versionInfo": {
             "version": COMPATIBLE_VERSION,

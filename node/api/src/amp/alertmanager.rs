@@ -4,6 +4,7 @@ use super::ControlError;
 use super::input::{Input, change_if, described};
 use super::shapes::{ResourceType, active, time};
 use crate::ApiHandle;
+use crate::access::addresses::{self, AddressError, Servers, Signature};
 use crate::access::{Granted, condition};
 use crate::http::respond;
 use alerting::alertmanager::definition::{self, Definition, DefinitionError};
@@ -37,9 +38,10 @@ struct Body {
 pub(super) async fn set(node: &ApiHandle, input: &Input, granted: &Granted, is_new: bool) -> Result<Response, ControlError> {
     let Body { data, client_token } = input.body()?;
     let bytes = STANDARD.decode(&data).map_err(|error| ControlError::field("data", &error.to_string()))?;
-    let definition = parse_new(node, bytes.into()).await?.map_err(|error| ControlError::field("data", &error.to_string()))?;
+    let admitted = admit(node, granted, input.workspace(), bytes.into()).await?;
+    let (definition, signature) = admitted.map_err(|error| ControlError::field("data", &error.to_string()))?;
     let expectation = input.expect(node, granted, Part::Alertmanager(input.workspace().to_owned()));
-    write(node, input.workspace(), put_command(data, is_new), client_token, expectation).await?;
+    write(node, input.workspace(), put_command(data, is_new, signature), client_token, expectation).await?;
     let status = in_effect(&faults(node, input.workspace(), &definition));
     Ok(respond::json_with(StatusCode::ACCEPTED, json!({"status": status}).to_string().into_bytes()))
 }
@@ -65,21 +67,43 @@ pub(super) async fn delete(node: &ApiHandle, input: &Input, granted: &Granted) -
     Ok(respond::json_with(StatusCode::ACCEPTED, Vec::new()))
 }
 
+/// A definition that the caller may store.
+#[derive(Debug)]
+pub(crate) struct Valid {
+    pub(crate) warnings: Vec<String>,
+    pub(crate) signature: Signature,
+}
+
 /// Returns the warnings of a valid definition, or why it is invalid.
-pub(crate) async fn validate(node: &ApiHandle, id: &str, bytes: Bytes) -> Result<Result<Vec<String>, DefinitionError>, ControlError> {
-    Ok(parse_new(node, bytes).await?.map(|definition| {
+pub(crate) async fn validate(
+    node: &ApiHandle,
+    granted: &Granted,
+    id: &str,
+    bytes: Bytes,
+) -> Result<Result<Valid, DefinitionError>, ControlError> {
+    Ok(admit(node, granted, id, bytes).await?.map(|(definition, signature)| {
         let faults = faults(node, id, &definition);
-        [definition.warnings, faults].concat()
+        Valid { warnings: [definition.warnings, faults].concat(), signature }
     }))
 }
 
-async fn parse_new(node: &ApiHandle, bytes: Bytes) -> Result<Result<Definition, DefinitionError>, ControlError> {
-    let parsed = node
-        .cluster()
-        .compute(move || Definition::parse_new(&bytes))
-        .await
-        .map_err(|error| ControlError::Unavailable(error.to_string()))?;
-    Ok(parsed.and_then(|definition| super::proxy_url::check(node, definition)))
+async fn admit(
+    node: &ApiHandle,
+    granted: &Granted,
+    id: &str,
+    bytes: Bytes,
+) -> Result<Result<(Definition, Signature), DefinitionError>, ControlError> {
+    let parse = move || Definition::parse_new(&bytes).map(|definition| (Servers::of_definition(&definition), definition));
+    let parsed = node.cluster().compute(parse).await.map_err(|error| ControlError::Unavailable(error.to_string()))?;
+    let (servers, definition) = match parsed.and_then(|(servers, definition)| Ok((servers, super::proxy_url::check(node, definition)?))) {
+        Ok(valid) => valid,
+        Err(error) => return Ok(Err(error)),
+    };
+    match addresses::admit(node, granted, id, servers).await {
+        Ok(signature) => Ok(Ok((definition, signature))),
+        Err(AddressError::Unavailable { reason }) => Err(ControlError::Unavailable(reason)),
+        Err(denied) => Ok(Err(DefinitionError::Denied { reason: denied.to_string() })),
+    }
 }
 
 /// Returns why integrations of a valid definition cannot deliver anything. No reason quotes a secret.
@@ -120,14 +144,16 @@ pub(crate) async fn create_or_replace(
     node: &ApiHandle,
     id: &str,
     data: String,
+    signature: Signature,
     expectation: Option<Expectation>,
 ) -> Result<(), ControlError> {
+    let put = |is_new| put_command(data.clone(), is_new, signature);
     if let Some(is_new) = expectation.as_ref().map(|expected| expected.precondition == Precondition::Absent) {
-        return write(node, id, put_command(data, is_new), None, expectation).await;
+        return write(node, id, put(is_new), None, expectation).await;
     }
     let is_new = node.cluster().meta().workspace(id).is_none_or(|workspace| workspace.record.service.alert_manager.is_none());
-    match write(node, id, put_command(data.clone(), is_new), None, None).await {
-        Err(ControlError::Conflict { .. } | ControlError::NotFound { .. }) => write(node, id, put_command(data, !is_new), None, None).await,
+    match write(node, id, put(is_new), None, None).await {
+        Err(ControlError::Conflict { .. } | ControlError::NotFound { .. }) => write(node, id, put(!is_new), None, None).await,
         result => result,
     }
 }
@@ -142,8 +168,8 @@ pub(crate) async fn remove(
     write(node, id, ServiceCommand::DeleteDefinition { namespace: None }, token, expectation).await
 }
 
-fn put_command(data: String, is_new: bool) -> ServiceCommand {
-    ServiceCommand::PutDefinition { namespace: None, data, is_new, tags: BTreeMap::new() }
+fn put_command(data: String, is_new: bool, signature: Signature) -> ServiceCommand {
+    signature.sign(ServiceCommand::PutDefinition { namespace: None, data, is_new, tags: BTreeMap::new() })
 }
 
 /// Waits until the other nodes have the change, so that the next alert is routed by it.

@@ -149,7 +149,7 @@ pub(super) async fn change_if(
 fn verb(command: &ServiceCommand) -> &'static str {
     use ServiceCommand as C;
     match command {
-        C::Authored { command, .. } => verb(command),
+        C::Authored { command, .. } | C::Signed { command, .. } => verb(command),
         C::PutDefinition { is_new: true, .. } | C::PutLogging { is_new: true, .. } => "create",
         C::DeleteDefinition { .. } | C::DeleteLogging { .. } | C::DeletePolicy { .. } | C::Untag { .. } => "delete",
         C::SetAlias { .. } => "name",
@@ -159,6 +159,8 @@ fn verb(command: &ServiceCommand) -> &'static str {
         | C::PutIngestRules { .. }
         | C::PutOtlp { .. }
         | C::Forward { .. }
+        | C::Egress { .. }
+        | C::TakeOver { .. }
         | C::SwapNamespace { .. }
         | C::Batch { .. }
         | C::PutRuleSettings { .. }

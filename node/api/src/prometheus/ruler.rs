@@ -76,7 +76,7 @@ pub async fn answer(
         E::Backfill => backfill::answer(node, id, granted, &namespace.unwrap_or_default(), &group.unwrap_or_default(), &params).await,
         E::GetSettings => settings::get(node, id).await,
         E::PutSettings => {
-            settings::put(node, id, body, condition::expect(node, granted, precondition, Part::RuleSettings(id.to_owned()))).await
+            settings::put(node, granted, id, body, condition::expect(node, granted, precondition, Part::RuleSettings(id.to_owned()))).await
         }
     }
 }

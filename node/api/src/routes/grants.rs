@@ -14,6 +14,12 @@ pub enum GrantEndpoint {
     EndRuleGrant,
     /// Pauses a scraper.
     EndScraperGrant,
+    /// Makes the caller the author of the lapsed grants on one workspace, or of all.
+    TakeOverGrants,
+    /// Lists the addresses inside the network that workspaces have kept from before an upgrade.
+    ListKeptAddresses,
+    /// Denies such addresses to a workspace.
+    EndKeptAddresses,
 }
 
 const fn of_workspace(methods: MethodFilter, path: &'static str, action: Action, endpoint: E) -> Route {
@@ -24,9 +30,13 @@ const fn of_cluster(methods: MethodFilter, path: &'static str, action: Action, e
     row(methods, path, action, WorkspaceSource::None, Endpoint::Grants(endpoint))
 }
 
-pub(super) static ROUTES: [Route; 4] = [
+pub(super) static ROUTES: [Route; 8] = [
     of_workspace(MethodFilter::GET, "/workspaces/{workspace}/grants", Action::DescribeResourcePolicy, E::ListGrants),
     of_workspace(MethodFilter::DELETE, "/workspaces/{workspace}/grants/rules/{reader}", Action::PutResourcePolicy, E::EndRuleGrant),
+    of_workspace(MethodFilter::POST, "/workspaces/{workspace}/grants/take-over", Action::PutResourcePolicy, E::TakeOverGrants),
     of_cluster(MethodFilter::GET, "/cluster/grants", Action::ReadCluster, E::ListGrants),
     of_cluster(MethodFilter::DELETE, "/cluster/grants/scrapers/{scraper}", Action::ChangeCluster, E::EndScraperGrant),
+    of_cluster(MethodFilter::POST, "/cluster/grants/take-over", Action::ChangeCluster, E::TakeOverGrants),
+    of_cluster(MethodFilter::GET, "/cluster/grants/addresses", Action::ReadCluster, E::ListKeptAddresses),
+    of_cluster(MethodFilter::DELETE, "/cluster/grants/addresses/{workspace}", Action::ChangeCluster, E::EndKeptAddresses),
 ];

@@ -104,7 +104,7 @@ async fn handle(
             Ok(params) => audit_api::records(node, &params).await.into_response(),
             Err(error) => error.into_response(),
         },
-        E::Grants(endpoint) => Box::pin(access::grants::answer(node, endpoint, path, request)).await.into_response(),
+        E::Grants(endpoint) => Box::pin(access::grants::answer(node, endpoint, path, &granted, request)).await.into_response(),
         E::Forwarding(endpoint) => Box::pin(admin::forwarding_api::answer(node, endpoint, path, &granted, request)).await.into_response(),
         E::ShowAccess => access::admin::show(node),
         E::ChangeAccess => access::admin::change(node, part("command"), &granted, request).await.into_response(),

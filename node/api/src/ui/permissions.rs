@@ -96,11 +96,11 @@ pub(super) async fn caller(node: &Arc<ApiHandle>, principal: Option<Principal>, 
 /// Returns which Alertmanagers notify for a workspace, and the URLs of the external ones.
 async fn delivery(node: &ApiHandle, id: &str) -> (&'static str, Vec<String>) {
     let Some(workspace) = node.cluster().meta().workspace(id) else { return ("built-in", Vec::new()) };
-    let settings = rule_definitions::settings::of(node.rule_definitions(), &workspace).await.unwrap_or_default();
-    let external = node.rule_definitions().external_alertmanagers(id, &settings);
+    let external = node.rule_definitions().external_alertmanagers(&workspace.record).await.unwrap_or_default().alertmanagers;
+    let (definition, _) = node.rule_definitions().alertmanager_definition(&workspace.record).await.unwrap_or_default();
     let mut urls: Vec<String> = external.iter().map(|one| one.url.trim_end_matches("/api/v2/alerts").to_owned()).collect();
     urls.dedup();
-    let has_own = workspace.record.service.alert_manager.is_some() || !node.rule_definitions().alertmanager_additions(id).is_empty();
+    let has_own = definition.is_some() || !node.rule_definitions().alertmanager_additions(id).is_empty();
     let delivery = match (urls.is_empty(), has_own) {
         (true, _) => "built-in",
         (false, true) => "both",

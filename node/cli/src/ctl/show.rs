@@ -31,6 +31,7 @@ pub(super) fn show(command: &CtlCommand, data: &Value) -> Result<String, CtlErro
         | CtlCommand::Debug { .. }
         | CtlCommand::Forward(_)
         | CtlCommand::Targets(_)
+        | CtlCommand::Grants(_)
         | CtlCommand::Undo(_)
         | CtlCommand::Versions(_)
         | CtlCommand::Dashboards(_)

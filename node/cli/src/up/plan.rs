@@ -133,7 +133,9 @@ fn lay_out(args: &UpArgs, number: u16) -> (Node, Flags) {
         set_tls(&mut flags, &tls_folder(args), &name);
     }
 
-    allow_loopback_egress(&mut flags, &args.file);
+    if cluster::identity::exists(&data) && !cluster::floor::was_reached(&data) {
+        allow_loopback_egress(&mut flags, &args.file);
+    }
 
     let mut arguments = vec!["serve".to_owned()];
     arguments.extend(flags.to_arguments());
@@ -141,7 +143,7 @@ fn lay_out(args: &UpArgs, number: u16) -> (Node, Flags) {
     (Node { name, http: http(number), rpc: rpc(number), data, secure: None, arguments }, flags)
 }
 
-/// Lets receivers reach servers on this machine, in addition to the networks that are configured.
+/// Version 0.5.0 let tenants reach this machine. The first start after it still does, so that workspaces keep the addresses that they use.
 fn allow_loopback_egress(flags: &mut Flags, file: &FileArgs) {
     // `plan` reports a configuration that does not load.
     let Ok((config, _)) = Config::load(flags, file) else { return };

@@ -11,8 +11,10 @@
 //! | [`query`], [`statistics`], [`usage`] | Read samples, their volume, and the record of earlier queries |
 //! | [`shards`] | Reads the unsent samples of the shards that this node leads |
 //! | [`keys`] | Encrypts configurations and local files |
+//! | [`authors`] | What the author of a stored configuration may reach and read |
 //! | [`reach`] | Tells a server that is down from a node that has no route to it |
 
+pub mod authors;
 pub mod import_summary;
 pub mod keys;
 pub mod leadership;

@@ -34,7 +34,8 @@ pub(crate) fn announcement() -> String {
 }
 
 /// Whether this data directory has seen its cluster at the floor.
-pub(crate) fn was_reached(data: &Path) -> bool {
+#[must_use]
+pub fn was_reached(data: &Path) -> bool {
     read_json::<u32>(data, FILE).is_ok_and(|level| level >= Some(FLOOR))
 }
 

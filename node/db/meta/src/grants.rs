@@ -1,5 +1,5 @@
-//! Scrapers, and rules that read other workspaces, run without a principal. Their authors are kept so that the status can report those
-//! who have lost the permission, and each rule group has its own grant. Nothing here is written before feature level 10.
+//! Scrapers, and rules that read other workspaces, run without a principal. Their authors are kept so that a grant can be suspended
+//! when its author loses the permission, and each rule group has its own grant. Nothing here is written before feature level 10.
 
 use crate::service::ServiceRecord;
 use crate::{MetaResponse, MetaState};
@@ -39,7 +39,58 @@ pub type RuleAuthors = BTreeMap<String, BTreeMap<String, GroupAuthor>>;
 /// The groups with sources in the namespaces that a command changes. A group with `None` is unchanged, and keeps what it has.
 pub type ChangedAuthors = BTreeMap<String, BTreeMap<String, Option<GroupAuthor>>>;
 
+/// What has a grant.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
+pub enum Grantee {
+    /// A rule group.
+    Group {
+        /// Its namespace.
+        namespace: String,
+        /// Its name.
+        name: String,
+    },
+    /// A scraper.
+    Scraper {
+        /// Its ID.
+        id: String,
+    },
+    /// The destinations that were set through the API.
+    Forwarding,
+}
+
+/// Replaces the author of a grant, unless somebody else has stored it meanwhile.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TakeOver {
+    /// What has the grant.
+    pub grantee: Grantee,
+    /// The author who has lost the permission.
+    pub from: Author,
+    /// The new author.
+    pub to: Author,
+}
+
 impl ServiceRecord {
+    /// Returns who has stored a rule group that reads other workspaces, if that is known.
+    #[must_use]
+    pub fn group_author(&self, namespace: &str, group: &str) -> Option<&Author> {
+        self.rule_authors.get(namespace)?.get(group)?.author.as_ref()
+    }
+
+    pub(crate) fn take_over(&mut self, TakeOver { grantee, from, to }: TakeOver) {
+        let author = match grantee {
+            Grantee::Group { namespace, name } => {
+                self.rule_authors.get_mut(&namespace).and_then(|groups| groups.get_mut(&name)).map(|group| &mut group.author)
+            }
+            Grantee::Scraper { id } => self.scrapers.get_mut(&id).map(|scraper| &mut scraper.author),
+            Grantee::Forwarding => Some(&mut self.forwarding.author),
+        };
+        if let Some(author) = author.and_then(Option::as_mut).filter(|author| **author == from) {
+            *author = to;
+        }
+    }
+
     /// Whether one of its rule groups may read the workspace `source`.
     #[must_use]
     pub fn group_may_read(&self, namespace: &str, group: &str, source: &str) -> bool {

@@ -9,6 +9,7 @@
 //! | [`service`], [`quotas`], [`keys`] | the settings, limits and data keys of workspaces |
 //! | [`scraper`] | the scrapers of the AMP API |
 //! | [`grants`] | the authors of scrapers and of rules that read other workspaces |
+//! | [`egress`] | who has chosen the addresses that a workspace connects to |
 //! | [`ceilings`] | the operator's upper bounds for those limits |
 //! | [`chosen`] | workspace IDs that an operator chooses, and their reuse |
 //! | [`content`] | the contents of definitions, which are stored beside the state |
@@ -41,6 +42,7 @@ pub mod conditional;
 pub mod content;
 pub mod cost_plan;
 pub mod disk;
+pub mod egress;
 pub mod forwarding;
 pub mod gap;
 pub mod grants;

@@ -1,9 +1,10 @@
 //! What the users of a workspace set beside its data: configuration, resource policy, definitions of rules and alert manager, logging.
 
 use super::content::Content;
+use super::egress::{self, EgressRecord, Outbound, Standing};
 use super::forwarding::{self, Forwarding};
 use super::gap::Gap;
-use super::grants::{ChangedAuthors, RuleAuthors};
+use super::grants::{ChangedAuthors, RuleAuthors, TakeOver};
 use super::ingest::IngestRecord;
 use super::otlp::OtlpSettings;
 use super::removal::Removals;
@@ -71,6 +72,9 @@ pub struct ServiceRecord {
     /// Its remote write destinations.
     #[serde(skip_serializing_if = "Forwarding::is_unused")]
     pub forwarding: Forwarding,
+    /// Who has chosen the addresses that it connects to. From feature level 13 on.
+    #[serde(skip_serializing_if = "EgressRecord::is_unused")]
+    pub egress: EgressRecord,
     /// Where what rules and alert manager do is logged.
     pub logging: Option<LoggingRecord>,
     /// Where expensive queries are logged.
@@ -341,6 +345,25 @@ pub enum ServiceCommand {
         /// Their authors afterwards.
         authors: ChangedAuthors,
     },
+    /// Stores a document that names addresses, together with its author. From feature level 13 on.
+    Signed {
+        /// The change of the document.
+        command: Box<ServiceCommand>,
+        /// The document.
+        document: Outbound,
+        /// Its author.
+        standing: Standing,
+    },
+    /// Changes [`ServiceRecord::egress`]. From feature level 13 on.
+    Egress {
+        /// The change.
+        command: egress::Command,
+    },
+    /// Gives grants another author. From feature level 13 on.
+    TakeOver {
+        /// The grants.
+        grants: Vec<TakeOver>,
+    },
     /// Sets or removes [`ServiceRecord::rule_settings`]. From feature level 8 on.
     PutRuleSettings {
         /// The YAML text.
@@ -393,7 +416,7 @@ impl ServiceCommand {
     /// Returns what the client asked for. Authors are left out, because a repeated request can come from another address.
     #[must_use]
     pub fn request(&self) -> &Self {
-        if let Self::Authored { command, .. } = self { command } else { self }
+        if let Self::Authored { command, .. } | Self::Signed { command, .. } = self { command } else { self }
     }
 }
 

@@ -5,10 +5,12 @@
 //! | [`definition`], [`settings`] | Parsed namespaces and rule settings |
 //! | [`upload`] | The checks of a rule file before it is stored |
 //! | [`destination`] | An external Alertmanager |
+//! | [`routing`] | Where the alerts of a workspace go |
 
 mod cache;
 pub mod definition;
 pub mod destination;
+pub mod routing;
 pub mod settings;
 pub mod upload;
 
@@ -18,7 +20,6 @@ use db_client::{LocalNode, Metadata};
 use destination::Alertmanager;
 use model::WorkspaceId;
 use parking_lot::Mutex;
-use settings::Settings;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -58,21 +59,10 @@ impl RuleDefinitions {
         self.operator_alertmanagers.send_replace(alertmanagers);
     }
 
-    /// Follows the Alertmanagers of the operator's file, if they get the alerts of `workspace`.
+    /// Follows the Alertmanagers of the operator's file, if they can get the alerts of `workspace`.
     pub fn watch_operator_alertmanagers(&self, workspace: &str) -> Option<watch::Receiver<Vec<Arc<Alertmanager>>>> {
-        let config = self.local.config();
-        let is_shared = workspace == WorkspaceId::SYSTEM && config.self_metrics.uses_external_alertmanagers;
-        (is_shared || workspace == config.scrape.workspace).then(|| self.operator_alertmanagers.subscribe())
-    }
-
-    /// Returns all external Alertmanagers of a workspace: those of its `settings`, and those of the operator's file on this node.
-    #[must_use]
-    pub fn external_alertmanagers(&self, workspace: &str, settings: &Settings) -> Vec<Arc<Alertmanager>> {
-        let mut all = settings.alertmanagers.clone();
-        if let Some(of_operator) = self.watch_operator_alertmanagers(workspace) {
-            all.extend_from_slice(&of_operator.borrow());
-        }
-        all
+        (workspace == WorkspaceId::SYSTEM || workspace == self.local.config().scrape.workspace)
+            .then(|| self.operator_alertmanagers.subscribe())
     }
 
     /// Replaces the additions to the Alertmanager definition of a workspace. Its leader applies them within seconds.

@@ -397,8 +397,6 @@ pub struct SelfMetricsConfig {
     pub interval: Option<Duration>,
     /// Whether the workspace `system` gets the built-in alert rules.
     pub has_alerts: bool,
-    /// Whether its alerts also go to the Alertmanagers of `prometheus.yml`.
-    pub uses_external_alertmanagers: bool,
 }
 
 /// Log lines.

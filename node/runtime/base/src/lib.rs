@@ -11,6 +11,7 @@ pub mod file_modes;
 pub mod host;
 pub mod memory;
 pub mod metrics;
+pub mod reach;
 pub mod scope;
 pub mod signals;
 pub mod span;

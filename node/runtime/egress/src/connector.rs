@@ -1,10 +1,11 @@
 //! Opens TCP connections to addresses that the policy allows.
 
 use crate::lookups::{Lookups, ask_system};
-use crate::policy::may_reach;
+use crate::policy::{is_internal, may_reach};
 use crate::{ConnectError, Denial, Policy, SourceRule};
 use base::config::Address;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use base::reach::{Reach, Zone, address_of};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
@@ -14,7 +15,7 @@ use tokio::net::TcpStream;
 const FALLBACK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the current addresses of the RPC listeners of all nodes.
-pub type RpcAddresses = Box<dyn Fn() -> Vec<Address> + Send + Sync>;
+pub type RpcAddresses = Arc<dyn Fn() -> Vec<Address> + Send + Sync>;
 
 /// Returns the current listeners that the scrapes of tenants must not reach.
 pub type ProtectedListeners = Arc<dyn Fn() -> Vec<Protected> + Send + Sync>;
@@ -42,11 +43,14 @@ pub enum Extent {
 }
 
 /// Opens connections, with or without the policy.
+#[derive(Clone)]
 pub enum Connector {
     /// For addresses that a workspace chooses.
     Checked {
         /// The egress policy.
         policy: Policy,
+        /// What the author of the address may reach.
+        reach: Reach,
         /// The listeners that are always denied.
         rpc_addresses: RpcAddresses,
     },
@@ -64,6 +68,33 @@ pub enum Connector {
 }
 
 impl Connector {
+    /// Returns the connector for the addresses of another author.
+    #[must_use]
+    pub fn with_reach(&self, other: Reach) -> Self {
+        let mut connector = self.clone();
+        if let Self::Checked { reach, .. } = &mut connector {
+            *reach = other;
+        }
+        connector
+    }
+
+    /// Returns why no address of a server is allowed, if that is known now. Opens no connection.
+    pub async fn denial(&self, lookups: &Arc<Lookups>, host: &str, port: u16) -> Option<Denial> {
+        // Hardly any name is denied to an operator, so it is not worth a lookup.
+        if matches!(self, Self::Checked { reach: Reach { zone: Zone::Loopback, .. }, .. }) && address_of(host).is_none() {
+            return None;
+        }
+        if let Err(ConnectError::Denied(denial)) = self.addresses_within(Some(lookups), host, port).await { Some(denial) } else { None }
+    }
+
+    /// Returns whether a connection to a server may go to an address that is not public. Opens none.
+    pub async fn may_go_inside(&self, host: &str, port: u16) -> bool {
+        match self.addresses(host, port).await {
+            Ok(addresses) => addresses.iter().any(|address| is_internal(address.ip())),
+            Err(error) => error.is_retriable(),
+        }
+    }
+
     /// Resolves `host` once and connects to the very address that was checked, so a name cannot change its meaning in between.
     ///
     /// # Errors
@@ -101,7 +132,7 @@ impl Connector {
         let mut keep = |result: Result<(), Denial>| result.map_err(|reason| denial = denial.or(Some(reason))).is_ok();
         match self {
             Self::Unchecked => {}
-            Self::Checked { policy, rpc_addresses } => {
+            Self::Checked { policy, reach, rpc_addresses } => {
                 let mut rpc = Vec::new();
                 for listener in rpc_addresses().into_iter().filter(|listener| listener.port() == port) {
                     // The port stays denied on private addresses even if the name of the node does not resolve.
@@ -109,7 +140,8 @@ impl Connector {
                         resolve(lookups, listener.host(), port).await.unwrap_or_else(|_| vec![(Ipv4Addr::UNSPECIFIED, port).into()]),
                     );
                 }
-                addresses.retain(|address| keep(policy.check(*address, &rpc)));
+                let zone = reach.zone_of(host, port);
+                addresses.retain(|address| keep(policy.check(*address, zone, &rpc)));
             }
             Self::Source { policy, rule, protected } => {
                 addresses.retain(|address| keep(policy.check_source(rule, *address)));
@@ -143,9 +175,8 @@ impl fmt::Debug for Connector {
 
 /// Returns at least one address. An IP address is not looked up.
 async fn resolve(lookups: Option<&Arc<Lookups>>, host: &str, port: u16) -> Result<Vec<SocketAddr>, ConnectError> {
-    let host = host.trim_matches(['[', ']']);
-    if let Ok(ip) = host.parse::<IpAddr>() {
-        return Ok(vec![(ip.to_canonical(), port).into()]);
+    if let Some(ip) = address_of(host) {
+        return Ok(vec![(ip, port).into()]);
     }
     let mut found = match lookups {
         Some(lookups) => lookups.run(host, ask_system).await?,

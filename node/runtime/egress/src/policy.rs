@@ -1,6 +1,7 @@
 //! The egress policy: which addresses a workspace may connect to.
 
 use base::config::EgressConfig;
+use base::reach::Zone;
 use ipnet::{IpNet, Ipv4Net};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -11,6 +12,9 @@ pub enum Denial {
     /// The address is in a range that is denied by default.
     #[error("{0} addresses are denied unless --egress.allow lists them")]
     Default(&'static str),
+    /// The address is not public, and a tenant has chosen it.
+    #[error("private addresses are denied to tenants unless --egress.allow lists them")]
+    Private,
     /// The operator denies the address.
     #[error("the address is listed in --egress.deny")]
     Configured,
@@ -48,8 +52,9 @@ pub struct SourceRule {
     pub token_recipients: Option<Vec<(IpNet, RangeInclusive<u16>)>>,
 }
 
+const LOOPBACK: &str = "loopback";
 const DENIED_BY_DEFAULT: [(&str, &[&str]); 5] = [
-    ("loopback", &["127.0.0.0/8", "::1/128"]),
+    (LOOPBACK, &["127.0.0.0/8", "::1/128"]),
     ("link-local", &["169.254.0.0/16", "fe80::/10"]),
     ("unspecified", &["0.0.0.0/8", "::/128"]),
     ("multicast and broadcast", &["224.0.0.0/4", "255.255.255.255/32", "ff00::/8"]),
@@ -71,7 +76,7 @@ const DENIED_BY_DEFAULT: [(&str, &[&str]); 5] = [
     ),
 ];
 
-/// Decides by the longest matching prefix. An address that no rule matches is allowed.
+/// Decides by the longest matching prefix. For an address that no rule matches, the zone of the author decides.
 #[derive(Clone, Debug)]
 pub struct Policy {
     /// `None` allows. Among rules of equal length the last one wins.
@@ -97,15 +102,18 @@ impl Policy {
     ///
     /// # Errors
     /// The address is not allowed.
-    pub fn check(&self, target: SocketAddr, rpc: &[SocketAddr]) -> Result<(), Denial> {
+    pub fn check(&self, target: SocketAddr, zone: Zone, rpc: &[SocketAddr]) -> Result<(), Denial> {
+        let applies = |denial: Option<Denial>| zone != Zone::Loopback || denial != Some(Denial::Default(LOOPBACK));
         let ip = target.ip().to_canonical();
         for ip in std::iter::once(ip).chain(translated(ip)) {
             if rpc.iter().any(|listener| listener.port() == target.port() && (!is_public(ip) || listener.ip().to_canonical() == ip)) {
                 return Err(Denial::RpcPort);
             }
-            let rule = self.rules.iter().filter(|(network, _)| network.contains(&ip)).max_by_key(|(network, _)| network.prefix_len());
-            if let Some((_, Some(denial))) = rule {
-                return Err(*denial);
+            let matching = self.rules.iter().filter(|(network, denial)| network.contains(&ip) && applies(*denial));
+            match matching.max_by_key(|(network, _)| network.prefix_len()) {
+                Some((_, Some(denial))) => return Err(*denial),
+                None if zone == Zone::Public && !is_public(ip) => return Err(Denial::Private),
+                _ => {}
             }
         }
         Ok(())
@@ -176,13 +184,23 @@ fn translated(ip: IpAddr) -> Option<IpAddr> {
     }
 }
 
+/// Returns whether an address, or the one that it leads to, is not public.
+pub(crate) fn is_internal(ip: IpAddr) -> bool {
+    may_reach(ip, &[], true)
+}
+
 fn is_public(ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(v4) => {
-            let is_shared = matches!(v4.octets(), [0, ..] | [100, 64..=127, ..]);
-            !(is_shared || v4.is_loopback() || v4.is_private() || v4.is_link_local())
+            // Providers and Kubernetes clusters use these reserved ranges as private networks.
+            let is_reserved = matches!(v4.octets(), [0 | 240.., ..] | [100, 64..=127, ..] | [192, 0, 0, _] | [198, 18 | 19, ..]);
+            !(is_reserved || v4.is_loopback() || v4.is_private() || v4.is_link_local())
         }
-        IpAddr::V6(v6) => !(v6.is_loopback() || v6.is_unspecified() || v6.is_unique_local() || v6.is_unicast_link_local()),
+        IpAddr::V6(v6) => {
+            // Site-local addresses, and the prefix for a NAT64 of one's own.
+            let is_reserved = matches!(v6.segments(), [0xfec0..=0xfeff, ..] | [0x64, 0xff9b, 1, ..]);
+            !(is_reserved || v6.is_loopback() || v6.is_unspecified() || v6.is_unique_local() || v6.is_unicast_link_local())
+        }
     }
 }
 

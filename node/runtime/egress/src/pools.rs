@@ -5,6 +5,7 @@ use crate::{ConnectError, Connector, proxy, tls};
 use axum::body::Body;
 use axum::http::{Request, Response, Uri};
 use base::config::ProxyConfig;
+use base::reach::Zone;
 use bytes::Bytes;
 use http_body_util::Full;
 use http_config::TlsConfig;
@@ -27,11 +28,13 @@ const BAD_URL: ConnectError = ConnectError::Invalid { setting: "the URL" };
 
 type Pool = Client<HttpsConnector<Dial<TcpStream>>, Full<Bytes>>;
 
-/// Workspaces share no connections.
+/// Workspaces share no connections, and neither do the zones of one.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PoolKey {
     /// The ID of the workspace, or empty for the operator.
     pub workspace: String,
+    /// The zone of the server.
+    pub zone: Zone,
     /// `None` for `http` URLs.
     pub tls: Option<TlsConfig>,
     /// Whether HTTP/2 is offered in the TLS handshake.
@@ -69,8 +72,8 @@ impl Pools {
     ///
     /// # Errors
     /// No connection could be opened.
-    pub async fn probe(&self, host: &str, port: u16) -> Result<(), ConnectError> {
-        proxy::connect(&self.connector, self.proxy.as_deref(), host, port).await.map(drop)
+    pub async fn probe(&self, host: &str, port: u16, zone: Zone) -> Result<(), ConnectError> {
+        proxy::connect(&self.connector.with_reach(zone.into()), self.proxy.as_deref(), host, port).await.map(drop)
     }
 
     async fn get(&self, key: PoolKey) -> Result<Pool, ConnectError> {
@@ -84,7 +87,7 @@ impl Pools {
             let name = ServerName::try_from(name).map_err(|_| ConnectError::Invalid { setting: "tls_config.server_name" })?;
             builder = builder.with_server_name_resolver(FixedServerNameResolver::new(name));
         }
-        let (connector, proxy) = (Arc::clone(&self.connector), self.proxy.clone());
+        let (connector, proxy) = (Arc::new(self.connector.with_reach(key.zone.into())), self.proxy.clone());
         let dial = dial(move |uri| connect(Arc::clone(&connector), proxy.clone(), uri));
         let builder = builder.enable_http1();
         let connector = if key.offers_http2 { builder.enable_http2().wrap_connector(dial) } else { builder.wrap_connector(dial) };

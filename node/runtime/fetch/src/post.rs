@@ -4,6 +4,7 @@ use super::scope::{Egress, Scope};
 use super::{FetchError, Fetcher, Get, request};
 use axum::http::{HeaderMap, HeaderValue, Response};
 use base::config::Config;
+use base::reach::Reach;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -47,10 +48,11 @@ pub struct Poster {
 }
 
 impl Poster {
-    /// Creates a client that keeps up to `connections` open. For a tenant, the egress policy applies, and files and proxies are refused.
+    /// Creates a client that keeps up to `connections` open. With a `reach`, the egress policy applies, and files and proxies are refused.
+    /// The operator's file has none.
     #[must_use]
-    pub fn new(fetcher: &Fetcher, config: &Config, is_tenant: bool, connections: usize) -> Self {
-        let egress = is_tenant.then(|| Egress { proxy: config.egress.proxy.clone() });
+    pub fn new(fetcher: &Fetcher, config: &Config, reach: Option<Reach>, connections: usize) -> Self {
+        let egress = reach.map(|reach| Egress { proxy: config.egress.proxy.clone(), reach });
         Self { fetcher: fetcher.clone(), scope: Scope::new(None, egress, Arc::new(Semaphore::new(connections))) }
     }
 

@@ -2,6 +2,7 @@
 
 use super::{Caller, FetchError, Shared, source};
 use base::config::ProxyConfig;
+use base::reach::Reach;
 use egress::{Client, ClientSettings, Connector, Denial, JobProxy, Lookups, SourceRule, Tokens};
 use http_config::{Secret, TlsConfig};
 use model::lru::ByteLru;
@@ -42,6 +43,7 @@ type ClientCell = Arc<OnceCell<Client>>;
 /// A tenant that has no source, and may reach what the egress policy allows.
 pub(super) struct Egress {
     pub(super) proxy: Option<ProxyConfig>,
+    pub(super) reach: Reach,
 }
 
 pub(super) struct Scope {
@@ -173,10 +175,10 @@ impl Scope {
     }
 
     fn connector(&self, shared: &Shared, route: &Route) -> Connector {
-        if self.egress.is_some() {
+        if let Some(Egress { reach, .. }) = &self.egress {
             let protected = Arc::clone(&shared.parts.protected);
             let rpc = move || protected().into_iter().filter(|one| one.denial == Denial::RpcPort).map(|one| one.address).collect();
-            return Connector::Checked { policy: shared.parts.policy.clone(), rpc_addresses: Box::new(rpc) };
+            return Connector::Checked { policy: shared.parts.policy.clone(), reach: reach.clone(), rpc_addresses: Arc::new(rpc) };
         }
         let Some(source) = &self.source else { return Connector::Unchecked };
         let recipients = || source.kubernetes.as_ref().map(|kubernetes| kubernetes.token_recipients.clone()).unwrap_or_default();

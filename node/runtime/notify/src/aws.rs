@@ -41,7 +41,8 @@ pub(crate) async fn publish_as_node(
         SendError::NodeCredentials
     })?;
     let request = Request { url: destination.url.into(), ..request.clone() };
-    let session = Session { pools, clock, workspace: "", config: &HttpConfig { follow_redirects: false, ..HttpConfig::default() } };
+    let config = &HttpConfig { follow_redirects: false, ..HttpConfig::default() };
+    let session = Session { pools, clock, workspace: "", reach: &base::reach::Reach::default(), config };
     let response = session.send(&request, &signature(&request, &key, &destination.region, Service::Sns, now_ms)?).await?;
     let xml = String::from_utf8_lossy(&response.body);
     if let Some(message) = xml_element(&xml, "Message") {

@@ -4,6 +4,7 @@ use crate::{SendError, retry_after};
 use alerting::receivers::{Protocol, Rejection};
 use axum::http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, USER_AGENT};
 use axum::http::{self, HeaderMap, HeaderName, HeaderValue};
+use base::reach::Reach;
 use bytes::Bytes;
 use egress::{PoolKey, Pools, Redirects, TokenReply, Tokens};
 use http_body_util::{BodyExt, Full};
@@ -25,6 +26,7 @@ pub(crate) struct Session<'a> {
     pub(crate) pools: &'a Pools,
     pub(crate) clock: &'a dyn Clock,
     pub(crate) workspace: &'a str,
+    pub(crate) reach: &'a Reach,
     pub(crate) config: &'a HttpConfig,
 }
 
@@ -116,7 +118,8 @@ impl Session<'_> {
 
     async fn exchange(&self, url: &Url, request: http::Request<Full<Bytes>>) -> Result<Response, SendError> {
         let tls = (url.scheme() == "https").then(|| self.config.tls.clone());
-        let key = PoolKey { workspace: self.workspace.to_owned(), tls, offers_http2: self.config.enable_http2 };
+        let zone = self.reach.zone_of(url.host_str().ok_or(BAD_URL)?, url.port_or_known_default().ok_or(BAD_URL)?);
+        let key = PoolKey { workspace: self.workspace.to_owned(), zone, tls, offers_http2: self.config.enable_http2 };
         let (head, mut frames) = self.pools.send(key, request).await?.into_parts();
         let mut body = Vec::new();
         // The status has arrived, so a body that breaks off does not undo the delivery.

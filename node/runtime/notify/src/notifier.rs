@@ -7,7 +7,8 @@ use crate::topics::Topics;
 use crate::{SendError, aws, smtp};
 use alerting::receivers::{AwsSigning, Content, HttpMessage, Message, Protocol, Receiver};
 use base::config::{ProxyConfig, SnsConfig};
-use egress::{Connector, Policy, Pools, RpcAddresses, Tokens};
+use base::reach::Reach;
+use egress::{Connector, Denial, Lookups, Policy, Pools, RpcAddresses, Tokens};
 use futures::future::BoxFuture;
 use http_config::{Authentication, Request};
 use model::Clock;
@@ -48,6 +49,8 @@ pub struct Sent {
 /// The one connector for addresses that workspaces choose.
 pub struct Notifier {
     connector: Arc<Connector>,
+    /// For checks without a connection.
+    lookups: Arc<Lookups>,
     pools: Pools,
     operator_pools: Pools,
     /// The last failure of the operator's webhook that named a wait, and the end of that wait.
@@ -64,13 +67,14 @@ impl Notifier {
     /// Creates a notifier. Does no I/O.
     #[must_use]
     pub fn new(Parts { policy, proxy, clock, rpc_addresses, sns }: Parts) -> Self {
-        let connector = Arc::new(Connector::Checked { policy, rpc_addresses });
+        let connector = Arc::new(Connector::Checked { policy, reach: Reach::default(), rpc_addresses });
         let proxy = proxy.map(Arc::new);
         Self {
             pools: Pools::new(Arc::clone(&connector), proxy.clone()),
             operator_pools: Pools::new(Arc::new(Connector::Unchecked), proxy),
             operator_pause: Mutex::default(),
             connector,
+            lookups: Arc::default(),
             slots: Slots::default(),
             tokens: Tokens::default(),
             topics: Topics(sns),
@@ -99,12 +103,22 @@ impl Notifier {
             }
             match server.kind {
                 _ if self.interceptor.get().is_some() => true,
-                ServerKind::Http => self.pools.probe(&server.host, server.port).await.is_ok(),
-                ServerKind::Smtp => self.connector.connect(&server.host, server.port).await.is_ok(),
+                ServerKind::Http => self.pools.probe(&server.host, server.port, server.zone).await.is_ok(),
+                ServerKind::Smtp => self.connector.with_reach(server.zone.into()).connect(&server.host, server.port).await.is_ok(),
                 ServerKind::OfOperator => Connector::Unchecked.connect(&server.host, server.port).await.is_ok(),
             }
         };
         Box::pin(async move { tokio::time::timeout(timeout, connect).await.unwrap_or(false) })
+    }
+
+    /// Returns why the egress policy would deny a connection, if that is known now. Opens none.
+    pub async fn denial(&self, reach: &Reach, host: &str, port: u16) -> Option<Denial> {
+        self.connector.with_reach(reach.zone_of(host, port).into()).denial(&self.lookups, host, port).await
+    }
+
+    /// Returns whether a server may have an address that is not public, and that was allowed before feature level 13. Opens no connection.
+    pub async fn was_allowed_inside(&self, host: &str, port: u16) -> bool {
+        self.connector.may_go_inside(host, port).await
     }
 
     /// Returns a warning for each integration that relies on the node's AWS credentials and may not use them.
@@ -125,18 +139,24 @@ impl Notifier {
     ///
     /// # Errors
     /// See [`SendError`].
-    pub fn send<'a>(&'a self, workspace: &'a str, message: &'a Message) -> BoxFuture<'a, Result<Sent, SendError>> {
-        Box::pin(async move { self.attempt(&self.pools, workspace, message).await })
+    pub fn send<'a>(&'a self, workspace: &'a str, reach: &'a Reach, message: &'a Message) -> BoxFuture<'a, Result<Sent, SendError>> {
+        Box::pin(async move { self.attempt(&self.pools, workspace, reach, message).await })
     }
 
     /// Posts JSON for a workspace. A user name and password in the URL are sent as basic authentication.
     ///
     /// # Errors
     /// See [`SendError`].
-    pub fn post_json<'a>(&'a self, workspace: &'a str, url: &'a str, body: Vec<u8>) -> BoxFuture<'a, Result<(), SendError>> {
+    pub fn post_json<'a>(
+        &'a self,
+        workspace: &'a str,
+        reach: &'a Reach,
+        url: &'a str,
+        body: Vec<u8>,
+    ) -> BoxFuture<'a, Result<(), SendError>> {
         Box::pin(async move {
             let body = String::from_utf8(body).map_err(|_| SendError::Invalid { setting: "the body" })?;
-            self.send(workspace, &json_message(url, body)).await.map(drop)
+            self.send(workspace, reach, &json_message(url, body)).await.map(drop)
         })
     }
 
@@ -151,14 +171,14 @@ impl Notifier {
             if let Some((_, error)) = self.operator_pause.lock().clone().filter(|(end, _)| Instant::now() < *end) {
                 return Err(error);
             }
-            let result = self.attempt(&self.operator_pools, "", &json_message(url, body)).await;
+            let result = self.attempt(&self.operator_pools, "", &Reach::default(), &json_message(url, body)).await;
             *self.operator_pause.lock() =
                 result.as_ref().err().and_then(|error| Some((Instant::now() + error.retry_after()?, error.clone())));
             result.map(drop)
         })
     }
 
-    async fn attempt(&self, pools: &Pools, workspace: &str, message: &Message) -> Result<Sent, SendError> {
+    async fn attempt(&self, pools: &Pools, workspace: &str, reach: &Reach, message: &Message) -> Result<Sent, SendError> {
         if let Some(deliver) = self.interceptor.get() {
             return deliver(workspace, message).await;
         }
@@ -167,9 +187,10 @@ impl Notifier {
         let delivery = Box::pin(async {
             match &message.content {
                 Content::Http(http) => {
-                    self.send_requests(Session { pools, clock: &*self.clock, workspace, config: &http.client }, &message.id, http).await
+                    let session = Session { pools, clock: &*self.clock, workspace, reach, config: &http.client };
+                    self.send_requests(session, &message.id, http).await
                 }
-                Content::Mail(mail) => smtp::send(&self.connector, mail).await.map(|()| Sent::default()),
+                Content::Mail(mail) => smtp::send(&self.connector.with_reach(reach.clone()), mail).await.map(|()| Sent::default()),
             }
         });
         let timeout = message.timeout.unwrap_or(TIMEOUT);

@@ -13,6 +13,7 @@ use alerting::receivers::{DEFAULT_TEMPLATES, Findings, Global, Message, Notifica
 use alerting::template::TemplateSet;
 use alerting::template::notification::{Alert, Data, KeyValues};
 use base::config::{Address, EgressConfig, ProxyConfig};
+use base::reach::{Reach, Zone};
 use egress::Policy;
 use model::clock::SystemClock;
 use std::sync::Arc;
@@ -20,13 +21,15 @@ use std::sync::Arc;
 /// The value of the label `text` in every message.
 const HOSTILE: &str = "a\r\nBcc: other@example.org\r\n\r\n.\r\n<b>ü";
 
+static PRIVATE: Reach = Reach { zone: Zone::Private, kept: std::collections::BTreeSet::new() };
+
 fn notifier(allow: &[&str], rpc_port: u16) -> Notifier {
     notifier_with(allow, rpc_port, None)
 }
 
 fn notifier_with(allow: &[&str], rpc_port: u16, proxy: Option<ProxyConfig>) -> Notifier {
     let config = EgressConfig { allow: allow.iter().map(|network| network.parse().unwrap()).collect(), ..EgressConfig::default() };
-    let rpc_addresses = Box::new(move || vec![Address::new("127.0.0.1", rpc_port)]);
+    let rpc_addresses = Arc::new(move || vec![Address::new("127.0.0.1", rpc_port)]);
     Notifier::new(Parts { policy: Policy::new(&config), proxy, clock: Arc::new(SystemClock::default()), rpc_addresses, sns: None })
 }
 

@@ -9,11 +9,11 @@ use crate::{BACKLOG_HEADER, ForwardHandle, SOURCE_HEADER, encode, source_token};
 use alerting::receivers::without_secrets;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
+use base::reach::Reach;
 use bytes::Bytes;
 use db_client::shards::{LedShard, Shards};
 use fetch::aws::Sigv4Signer;
 use fetch::{FetchError, Poster, SentSecrets};
-use meta::forwarding::Origin;
 use model::Timestamp;
 use parking_lot::Mutex;
 use relabel::Relabel;
@@ -35,6 +35,8 @@ const FAMILY_SUFFIXES: [&str; 7] = ["", "_total", "_bucket", "_sum", "_count", "
 pub(crate) struct Client {
     pub(crate) node: Arc<ForwardHandle>,
     pub(crate) settings: Destination,
+    /// `None` for a destination of the operator's file.
+    pub(crate) reach: Option<Reach>,
     pub(crate) relabel: Relabel,
     poster: Poster,
     pub(crate) workspace: String,
@@ -47,30 +49,38 @@ pub(crate) struct Client {
     warned_at: Mutex<Option<Instant>>,
 }
 
+/// Returns the URL at which a destination that was set through the API assumes its role, if it has one.
+#[must_use]
+pub fn sts_url(node: &ForwardHandle, destination: &Destination) -> Option<String> {
+    let identity = destination.sigv4.as_ref().filter(|identity| !identity.role_arn.is_empty())?;
+    Some(Sigv4Signer::new(node.local.config(), node.local.clock(), identity.clone(), &destination.http, true).sts_url(&identity.region))
+}
+
 impl Client {
     pub(crate) async fn new(
         node: &Arc<ForwardHandle>,
         workspace: &str,
         settings: Destination,
-        origin: Origin,
+        reach: Option<Reach>,
     ) -> Result<Self, SettingsError> {
         let rules = settings.relabel.clone();
         let relabel = node.local.compute(move || Relabel::of_job(&rules)).await.map_err(unavailable)??;
         Ok(Self {
             node: Arc::clone(node),
             relabel,
-            poster: Poster::new(&node.fetcher, node.local.config(), origin == Origin::Api, settings.queue.requests_max),
+            poster: Poster::new(&node.fetcher, node.local.config(), reach.clone(), settings.queue.requests_max),
             workspace: workspace.to_owned(),
             signer: settings
                 .sigv4
                 .clone()
-                .map(|identity| Sigv4Signer::new(node.local.config(), node.local.clock(), identity, &settings.http, origin == Origin::Api)),
+                .map(|identity| Sigv4Signer::new(node.local.config(), node.local.clock(), identity, &settings.http, reach.is_some())),
             in_flight_bytes: Semaphore::new(IN_FLIGHT_BYTES_MAX),
             metrics: Metrics::new(workspace, &settings.name, &settings.public_url()),
             search_budget: SharedBudget::new(),
             control: Mutex::default(),
             warned_at: Mutex::default(),
             settings,
+            reach,
         })
     }
 
@@ -109,6 +119,12 @@ impl Client {
 
     /// `body` keeps the encoded batch for the next attempt. `first_ms` is its first timestamp.
     pub(crate) async fn attempt(&self, batch: &Arc<Batch>, body: &mut Option<Bytes>, first_ms: Timestamp) -> Result<Verdict, Failure> {
+        // The supervisor stops the senders only at its next check.
+        if self.reach.is_some()
+            && self.node.metadata.view().workspace(&self.workspace).is_some_and(|one| self.node.is_suspended(&one.record))
+        {
+            return Err(Failure::Unavailable { message: SettingsError::Suspended.to_string(), retry_after: None });
+        }
         let body = match body {
             Some(body) => body.clone(),
             None => body.insert(self.encode(Arc::clone(batch)).await?).clone(),

@@ -2,6 +2,7 @@
 
 use axum::http::{HeaderMap, Response};
 use bytes::Bytes;
+use db_client::authors::{GrantUse, Grants};
 use db_client::keys::WorkspaceKeys;
 use db_client::shards::Shards;
 use db_client::{LocalNode, Messenger, Metadata, Peers};
@@ -56,6 +57,8 @@ pub struct ForwardHandle {
     pub(crate) keys: Arc<dyn WorkspaceKeys>,
     pub(crate) fetcher: Fetcher,
     pub(crate) file_destinations: FileDestinations,
+    /// Decides whether the destinations that were set through the API may still be sent samples.
+    pub grants: Grants,
     findings: Mutex<BTreeMap<Key, Findings>>,
     interceptor: OnceLock<Interceptor>,
 }
@@ -77,6 +80,7 @@ impl ForwardHandle {
             keys: db(),
             fetcher,
             file_destinations,
+            grants: Grants::default(),
             findings: Mutex::default(),
             interceptor: OnceLock::new(),
         }
@@ -102,6 +106,11 @@ impl ForwardHandle {
     /// Reads from `shards` in place of the database, for simulations.
     pub fn replace_shards(&mut self, shards: Arc<dyn Shards>) {
         self.shards = shards;
+    }
+
+    /// Whether the author of the destinations that the API has set has lost the permission.
+    pub(crate) fn is_suspended(&self, workspace: &meta::state::WorkspaceRecord) -> bool {
+        self.grants.is_suspended(workspace.service.forwarding.author.as_ref(), GrantUse::Forward(&workspace.id))
     }
 
     pub(crate) fn interceptor(&self) -> Option<&Interceptor> {

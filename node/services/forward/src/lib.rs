@@ -29,6 +29,7 @@ mod settings;
 pub mod status;
 mod supervisor;
 
+pub use client::sts_url;
 pub use handle::{FileDestinations, ForwardHandle, Interceptor, Troubled};
 pub use supervisor::run;
 

@@ -23,6 +23,8 @@ pub(crate) enum SettingsError {
     Relabel(#[from] RulesError),
     #[error("this cluster is a clone, and has not been resumed")]
     PausedClone,
+    #[error("suspended, because its author has lost the permission (samples are kept; run `flotilla ctl grants take-over`)")]
+    Suspended,
 }
 
 /// Opens each version of a configuration once.

@@ -7,9 +7,11 @@ use crate::metrics::Metrics;
 use crate::sender::Sender;
 use crate::settings::{Reader, SettingsError};
 use crate::status::waiting_since_ms;
+use db_client::authors;
 use db_client::shards::LedShard;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use meta::egress::Outbound;
 use meta::forwarding::{Destination, Origin};
 use meta::state::WorkspaceRecord;
 use model::time::format_time;
@@ -105,9 +107,13 @@ impl Task {
     async fn update_client(&mut self, node: &Arc<ForwardHandle>, workspace: &WorkspaceRecord, origin: Origin) -> Result<(), SettingsError> {
         node.local.unpaused().now_or_never().ok_or(SettingsError::PausedClone)?;
         let settings = self.reader.find(node, workspace, &self.name, origin).await?;
-        if self.client.as_ref().is_none_or(|client| client.settings != settings) {
+        if origin == Origin::Api && node.is_suspended(workspace) {
+            return Err(SettingsError::Suspended);
+        }
+        let reach = (origin == Origin::Api).then(|| authors::reach(node.local.config(), &workspace.service, Outbound::Forwarding));
+        if self.client.as_ref().is_none_or(|client| client.settings != settings || client.reach != reach) {
             self.senders.clear();
-            self.client = Some(Arc::new(Client::new(node, &workspace.id, settings, origin).await?));
+            self.client = Some(Arc::new(Client::new(node, &workspace.id, settings, reach).await?));
         }
         Ok(())
     }

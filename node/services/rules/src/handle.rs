@@ -10,6 +10,7 @@ use crate::fair_share::{FairShare, Slot};
 use crate::group::Leader;
 use crate::pool::AlertPool;
 use base::config::Address;
+use db_client::authors::Grants;
 use db_client::leadership::Leaders;
 use db_client::query::Querier;
 use db_client::scrape::ScrapeQueues;
@@ -35,6 +36,8 @@ pub struct RulesHandle {
     pub(crate) querier: Arc<dyn Querier>,
     pub(crate) usage_notes: Arc<dyn UsageNotes>,
     pub(crate) definitions: Arc<RuleDefinitions>,
+    /// Decides whether rules may still read other workspaces.
+    pub grants: Grants,
     leaders: Arc<Leaders<Leader>>,
     notifier: Notifier,
     alert_pool: AlertPool,
@@ -85,6 +88,7 @@ impl RulesHandle {
             querier: db(),
             usage_notes: db(),
             definitions,
+            grants: Grants::default(),
             leaders: Arc::default(),
             notifier: notifier(db(), db()),
             alert_pool,
@@ -153,5 +157,5 @@ fn notifier(local: Arc<dyn LocalNode>, peers: Arc<dyn Peers>) -> Notifier {
         let configured = config.cluster.initial_nodes.iter().chain([&config.rpc.listen_address, &config.rpc.advertise_address]).cloned();
         configured.chain(peers.addresses().iter().filter_map(|address| Address::parse(address).ok())).collect()
     };
-    Notifier::new(notify::Parts { policy, proxy, clock, rpc_addresses: Box::new(rpc_addresses), sns })
+    Notifier::new(notify::Parts { policy, proxy, clock, rpc_addresses: Arc::new(rpc_addresses), sns })
 }

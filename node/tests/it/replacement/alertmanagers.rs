@@ -6,7 +6,6 @@ use crate::support::{Node, ctl, ctl_text, eventually, free_ports, get, sum_of};
 
 #[test]
 fn silences_explanations_and_own_alerts_name_the_external_alertmanager() {
-    const WARNING: &str = "own alerts reach nobody";
     let dir = tempfile::tempdir().unwrap();
     let port = free_ports(2);
     let external = Peer::start();
@@ -31,13 +30,10 @@ fn silences_explanations_and_own_alerts_name_the_external_alertmanager() {
         "{explanation}"
     );
     ctl(&node.url, &["rules", "load", "--workspace=system", write(&dir, "own.yml", &rules("Own")).to_str().unwrap()]).unwrap();
-    eventually("the own alert fires", || json_of(port, "/workspaces/system/api/v1/alerts").to_string().contains("Own").then_some(()));
-    assert!(status(&node).contains(WARNING) && posted("Own").is_none());
+    assert!(eventually("the own alert pages", || posted("Own")).contains(r#""site":"a""#));
     node.stop();
 
-    let node = Node::prometheus(dir.path(), port, &["--self-metrics.external-alertmanagers"]);
-    assert!(eventually("the own alert pages", || posted("Own")).contains(r#""site":"a""#));
-    assert!(!status(&node).contains(WARNING));
+    let _node = Node::prometheus(dir.path(), port, &[]);
     let actions = json_of(port, "/access/caller")["data"]["actions"].to_string();
     assert!(actions.contains("aps:QueryMetrics") && !actions.contains("CreateBackup") && !actions.contains("RemoteWrite"), "{actions}");
 }

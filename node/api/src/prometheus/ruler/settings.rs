@@ -2,7 +2,8 @@
 
 use super::{accepted, change, no_workspace, success, unavailable};
 use crate::ApiHandle;
-use crate::access::condition;
+use crate::access::addresses::{self, Servers};
+use crate::access::{Granted, condition};
 use crate::http::error::ApiError;
 use crate::http::respond;
 use axum::response::Response;
@@ -21,9 +22,9 @@ use serde_json::json;
 pub(super) async fn alertmanagers(node: &ApiHandle, workspaces: &Federation) -> Result<Response, ApiError> {
     let (mut active, mut dropped) = (Vec::new(), Vec::new());
     for member in workspaces.members() {
-        let settings = settings::of(node.rule_definitions(), &member.workspace).await.map_err(unavailable)?;
+        let external = node.rule_definitions().external_alertmanagers(&member.workspace.record).await.map_err(unavailable)?;
         let id = &member.workspace.record.id;
-        for alertmanager in node.rule_definitions().external_alertmanagers(id, &settings) {
+        for alertmanager in external.alertmanagers {
             let listed = json!({"url": alertmanager.url});
             if !active.contains(&listed) {
                 active.push(listed);
@@ -45,16 +46,23 @@ pub(super) async fn get(node: &ApiHandle, id: &str) -> Result<Response, ApiError
 }
 
 /// Replaces the settings. An empty body removes them.
-pub(super) async fn put(node: &ApiHandle, id: &str, body: Bytes, expectation: Option<Expectation>) -> Result<Response, ApiError> {
+pub(super) async fn put(
+    node: &ApiHandle,
+    granted: &Granted,
+    id: &str,
+    body: Bytes,
+    expectation: Option<Expectation>,
+) -> Result<Response, ApiError> {
     let validate = move || {
         let text = yaml::decode(&body).map_err(ApiError::bad_data)?.to_string();
-        Settings::parse(&text).map_err(ApiError::bad_data)?;
-        Ok::<_, ApiError>((!text.trim().is_empty()).then_some(text))
+        let servers = Servers::of_settings(&Settings::parse(&text).map_err(ApiError::bad_data)?);
+        Ok::<_, ApiError>(((!text.trim().is_empty()).then_some(text), servers))
     };
-    let text = node.cluster().compute(validate).await.map_err(unavailable)??;
+    let (text, servers) = node.cluster().compute(validate).await.map_err(unavailable)??;
+    let signature = addresses::admit(node, granted, id, servers).await?;
     let command = ServiceCommand::PutRuleSettings { text };
     let is_reverted = reverts_settings(node.scraper(), id, &command);
-    change(node, id, command, expectation).await?;
+    change(node, id, signature.sign(command), expectation).await?;
     propagation::wait(node.cluster()).await;
     let warning = node.cluster().meta().workspace(id).and_then(|workspace| override_warning(&workspace.record, &Section::RULE_SETTINGS));
     Ok(accepted(&Notes { warnings: Vec::from_iter(warning), is_reverted }))

@@ -65,6 +65,9 @@ impl Restoration<'_> {
         // Later steps restore these, sealed with the keys that the workspace gets here.
         record.service.scrapers.clear();
         record.service.forwarding = Forwarding::default();
+        if self.attempt.node.cluster().meta().get().level < meta::LEVEL_SAFE_DEFAULTS {
+            record.service.egress = meta::egress::EgressRecord::default();
+        }
         // With the old key, each object would go to a single shard, and the others would be idle meanwhile.
         record.placement_key = rand::rng().random();
         if let Some((_, alias)) = &self.parameters.rename {

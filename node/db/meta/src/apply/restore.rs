@@ -3,6 +3,7 @@
 use super::backup::Applied;
 use crate::backup::{Job, RestoredSessions, Task};
 use crate::command::MetaResponse;
+use crate::egress::Outbound;
 use crate::gap::{Gap, GapCause};
 use crate::service::{DOCUMENT_BYTES_MAX, Definition, ServiceRecord};
 use crate::state::{MetaState, WorkspaceRecord};
@@ -43,10 +44,12 @@ impl MetaState {
             }
             if existing.awaits_restore() {
                 // The workspace has been in use since the restore of the cluster.
+                service.egress.keep_author(&existing.service, Outbound::Alertmanager);
                 (service.rules, service.alert_manager) =
                     (std::mem::take(&mut existing.service.rules), existing.service.alert_manager.take());
                 service.rule_authors.append(&mut existing.service.rule_authors);
             }
+            service.egress.keep_author(&existing.service, Outbound::Forwarding);
             service.scrapers = std::mem::take(&mut existing.service.scrapers);
             service.forwarding = std::mem::take(&mut existing.service.forwarding);
             limits.version = existing.limits.version + 1;

@@ -137,6 +137,12 @@ fn change(workspace: &mut WorkspaceRecord, command: ServiceCommand, now_ms: i64,
             change(workspace, *command, now_ms, revision)?;
             workspace.service.rule_authors.extend(authors);
         }
+        ServiceCommand::Signed { command, document, standing } => {
+            change(workspace, *command, now_ms, revision)?;
+            workspace.service.egress.authors.insert(document, standing);
+        }
+        ServiceCommand::Egress { command } => workspace.service.egress.apply(command),
+        ServiceCommand::TakeOver { grants } => grants.into_iter().for_each(|grant| workspace.service.take_over(grant)),
         ServiceCommand::PutRuleSettings { text } => workspace.service.rule_settings = text,
         ServiceCommand::DeleteDefinition { namespace: Some(name) } => remove_namespace(workspace, &name)?,
         ServiceCommand::DeleteDefinition { namespace: None } => {

@@ -220,7 +220,6 @@ fn read(reader: &mut Reader<'_>) -> Config {
         self_metrics: SelfMetricsConfig {
             interval: reader.read(&s::SELF_METRICS_INTERVAL, value::interval),
             has_alerts: reader.read(&s::SELF_METRICS_ALERTS, value::boolean),
-            uses_external_alertmanagers: reader.read(&s::SELF_METRICS_EXTERNAL_ALERTMANAGERS, value::boolean),
         },
         backup: super::backup::read(reader, &aws),
         cold: super::cold::read(reader, &aws),

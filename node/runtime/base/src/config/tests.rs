@@ -126,10 +126,7 @@ fn defaults_are_a_whole_configuration() {
         features: QueryFeatures::default(),
     };
     assert_eq!(config.query, query);
-    assert_eq!(
-        config.self_metrics,
-        SelfMetricsConfig { interval: Some(Duration::from_secs(15)), has_alerts: true, uses_external_alertmanagers: false }
-    );
+    assert_eq!(config.self_metrics, SelfMetricsConfig { interval: Some(Duration::from_secs(15)), has_alerts: true });
     assert_eq!(config.log, LogConfig { level: LogLevel::Info, format: LogFormat::Logfmt });
 }
 

@@ -2,10 +2,16 @@ use super::*;
 
 /// Nothing here opens a socket.
 fn check(allow: &str, deny: &str, ip: &str, port: u16) -> Result<(), Denial> {
-    let networks = |text: &str| text.split_whitespace().map(|network| network.parse().unwrap()).collect();
+    check_in(Zone::Private, allow, deny, ip, port)
+}
+
+fn check_in(zone: Zone, allow: &str, deny: &str, ip: &str, port: u16) -> Result<(), Denial> {
     let rpc = ["10.0.0.1:9481".parse().unwrap(), "203.0.113.1:9481".parse().unwrap()];
-    Policy::new(&EgressConfig { allow: networks(allow), deny: networks(deny), ..EgressConfig::default() })
-        .check(SocketAddr::new(ip.parse().unwrap(), port), &rpc)
+    Policy::new(&EgressConfig { allow: networks(allow), deny: networks(deny), ..EgressConfig::default() }).check(
+        SocketAddr::new(ip.parse().unwrap(), port),
+        zone,
+        &rpc,
+    )
 }
 
 #[test]
@@ -31,6 +37,27 @@ fn special_addresses_are_denied_by_default_in_every_spelling() {
     for ip in ["10.0.0.1", "192.168.1.1", "128.0.0.1", "203.0.113.9", "2001:db8::1", "fd00::1", "64:ff9b::cb00:7109"] {
         assert_eq!(check("", "", ip, 80), Ok(()), "{ip}");
     }
+}
+
+#[test]
+fn each_zone_adds_one_kind_of_address_and_the_settings_hold_in_all() {
+    let kinds = [
+        ([true; 3], "203.0.113.9 172.32.0.1 100.128.0.1 2001:db8::1 64:ff9b::cb00:7109"),
+        ([false, true, true], "10.0.0.2 172.31.0.1 192.168.1.1 100.64.0.1 198.19.0.1 240.0.0.1 fd00::1 fec0::1 64:ff9b:1::1"),
+        ([false, true, true], "::ffff:10.0.0.2 64:ff9b::a00:2 2002:a00:2::"),
+        ([false, false, true], "127.0.0.1 ::1 ::ffff:127.0.0.1"),
+        ([false; 3], "169.254.169.254 fd00:ec2::254 100.100.100.200 168.63.129.16 169.254.0.1 0.0.0.0 224.0.0.1"),
+    ];
+    let zones =
+        |allow, deny, ip, port| [Zone::Public, Zone::Private, Zone::Loopback].map(|zone| check_in(zone, allow, deny, ip, port).is_ok());
+    for (want, addresses) in kinds {
+        for ip in addresses.split(' ') {
+            assert_eq!((zones("", "", ip, 80), zones("", "0.0.0.0/0 ::/0", ip, 80)), (want, [false; 3]), "{ip}");
+        }
+    }
+    assert_eq!(check_in(Zone::Public, "10.1.0.0/16", "", "10.2.0.1", 80), Err(Denial::Private));
+    assert_eq!((zones("10.1.0.0/16", "", "10.1.0.1", 80), zones("0.0.0.0/0", "", "10.1.0.1", 80)), ([true; 3], [true; 3]));
+    assert_eq!(zones("", "", "127.0.0.1", 9481), [false; 3]);
 }
 
 #[test]

@@ -44,6 +44,12 @@ pub struct Sigv4Signer {
 }
 
 impl Sigv4Signer {
+    /// Returns the URL of STS in a region. An empty one stands for that of the cluster.
+    #[must_use]
+    pub fn sts_url(&self, region: &str) -> String {
+        self.access.endpoint(Service::Sts, if region.is_empty() { &self.default_region } else { region })
+    }
+
     /// Creates a signer that reaches STS through the proxy of `http`. Does no I/O.
     #[must_use]
     pub fn new(config: &Config, clock: &Arc<dyn Clock>, identity: AwsIdentity, http: &HttpClient, is_tenant: bool) -> Self {
@@ -98,7 +104,7 @@ impl Sigv4Signer {
 
     /// Returns the body of a successful response.
     async fn ask_sts(&self, poster: &Poster, region: &str, own: &Credentials, form: String) -> Result<Bytes, SignError> {
-        let url = egress::parse_url(&self.access.endpoint(Service::Sts, region)).ok_or(SignError::Malformed)?;
+        let url = egress::parse_url(&self.sts_url(region)).ok_or(SignError::Malformed)?;
         let request = Query { service: Service::Sts, region, url: &url, content_type: aws::FORM_TYPE, body: form.as_bytes() };
         let headers = signed_headers(request, own, self.clock.now_ms()).ok_or(SignError::Malformed)?;
         let (head, body) = poster.post(url.as_str(), &self.sts_http, headers, form.into()).await?.into_parts();

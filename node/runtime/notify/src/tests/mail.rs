@@ -1,13 +1,13 @@
 //! Deliveries over SMTP.
 
 use super::servers::{Certificate, Server};
-use super::{local_notifier, message};
+use super::{PRIVATE, local_notifier, message};
 use crate::SendError;
 use egress::ConnectError;
 
 async fn send(server: &Server, settings: &str) -> Result<(), SendError> {
     let settings = format!("from: 'Älerts <from@a.test>', smarthost: '{}', {settings}", server.address);
-    local_notifier().send("w", &message("email", &settings)).await.map(drop)
+    local_notifier().send("w", &PRIVATE, &message("email", &settings)).await.map(drop)
 }
 
 #[tokio::test]
@@ -29,7 +29,7 @@ async fn comments_groups_and_unusual_addresses_reach_the_envelope() {
     let server = Server::smtp(None, None, "PLAIN").await;
     let addresses = r#"from: 'Alerts (prod) <a@a.test>', to: 'Team: b@b.test (B), "c d"@[192.0.2.1];, , Ü <e@bücher.test>'"#;
     let settings = format!("smarthost: '{}', require_tls: false, {addresses}", server.address);
-    local_notifier().send("w", &message("email", &settings)).await.unwrap();
+    local_notifier().send("w", &PRIVATE, &message("email", &settings)).await.unwrap();
     let log = server.log();
     assert_eq!(
         log[1..5],
@@ -43,7 +43,7 @@ async fn a_temporary_refusal_of_a_mail_server_is_retried() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mail = message("email", &format!("to: a@b.test, from: a@b.test, smarthost: '{}'", listener.local_addr().unwrap()));
     tokio::spawn(async move { tokio::io::AsyncWriteExt::write_all(&mut listener.accept().await.unwrap().0, b"421 busy\r\n").await });
-    let error = local_notifier().send("w", &mail).await.unwrap_err();
+    let error = local_notifier().send("w", &PRIVATE, &mail).await.unwrap_err();
     assert!(error.is_retriable() && error.to_string().contains("421"), "{error}");
 }
 

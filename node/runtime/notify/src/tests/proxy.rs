@@ -1,7 +1,7 @@
 //! Deliveries through a proxy.
 
 use super::servers::{Certificate, Server, header, response};
-use super::{message, notifier_with};
+use super::{PRIVATE, message, notifier_with};
 use base::config::{HostPattern, ProxyConfig};
 use egress::{ConnectError, Denial};
 
@@ -22,9 +22,9 @@ async fn the_proxy_gets_a_checked_address_and_the_receiver_none_of_its_credentia
     let webhook = message("webhook", &format!("url: 'https://localhost:{port}/', http_config: {{{client}}}"));
     let listing = ProxyConfig { hosts: vec![HostPattern::Name("localhost".to_owned())], ..config(&proxy) };
     for proxy in [config(&proxy), listing] {
-        let denied = notifier_with(&[], 1, Some(proxy.clone())).send("w", &webhook).await;
+        let denied = notifier_with(&[], 1, Some(proxy.clone())).send("w", &PRIVATE, &webhook).await;
         assert_eq!(denied, Err(ConnectError::Denied(Denial::Default("loopback")).into()));
-        notifier_with(&["127.0.0.1/32"], 1, Some(proxy)).send("w", &webhook).await.unwrap();
+        notifier_with(&["127.0.0.1/32"], 1, Some(proxy)).send("w", &PRIVATE, &webhook).await.unwrap();
     }
     assert_eq!(targets(&proxy), [format!("127.0.0.1:{port}"), format!("localhost:{port}")]);
     assert_eq!(header(&proxy.log()[0], "Proxy-Authorization"), Some("Basic dTpodW50ZXIy"));
@@ -36,10 +36,10 @@ async fn the_operators_webhook_uses_the_proxy_and_mail_and_exempt_hosts_do_not()
     let (server, relay) = (Server::http("127.0.0.1", None, |_| response(200, "", "")).await, Server::smtp(None, None, "").await);
     let (proxy, url) = (Server::proxy(200, server.address).await, format!("http://{}/", server.address));
     let exempt = ProxyConfig { bypass: vec![HostPattern::Network("127.0.0.0/8".parse().unwrap())], ..config(&proxy) };
-    notifier_with(&["127.0.0.0/8"], 1, Some(exempt)).post_json("w", &url, Vec::new()).await.unwrap();
+    notifier_with(&["127.0.0.0/8"], 1, Some(exempt)).post_json("w", &PRIVATE, &url, Vec::new()).await.unwrap();
     let notifier = notifier_with(&["127.0.0.0/8"], 1, Some(config(&proxy)));
     let mail = message("email", &format!("to: a@b.test, from: a@b.test, smarthost: '{}', require_tls: false", relay.address));
-    notifier.send("w", &mail).await.unwrap();
+    notifier.send("w", &PRIVATE, &mail).await.unwrap();
     assert_eq!(proxy.connections(), 0);
     notifier.post_json_for_operator(&url, String::new()).await.unwrap();
     assert_eq!((targets(&proxy), server.log().len()), (vec![server.address.to_string()], 2));
@@ -58,7 +58,7 @@ async fn a_failure_of_the_proxy_is_named_and_retried() {
     ];
     for (proxy, want) in table {
         let notifier = notifier_with(&["127.0.0.0/8"], 1, Some(config(&proxy)));
-        let error = notifier.post_json("w", &format!("https://{}/", server.address), Vec::new()).await.unwrap_err();
+        let error = notifier.post_json("w", &PRIVATE, &format!("https://{}/", server.address), Vec::new()).await.unwrap_err();
         assert_eq!((error.to_string().as_str(), error.is_retriable()), (want, true));
     }
     assert_eq!(server.connections(), 0);

@@ -1,7 +1,7 @@
 //! Deliveries over HTTP.
 
 use super::servers::{Certificate, Server, header, response};
-use super::{local_notifier, message, notifier};
+use super::{PRIVATE, local_notifier, message, notifier};
 use crate::slots::SERVER_SLOTS;
 use crate::{SendError, Sent};
 use alerting::receivers::{Content, Message};
@@ -27,20 +27,24 @@ async fn loopback_gets_no_connection_in_any_spelling_unless_it_is_allowed() {
     let hosts = ["127.0.0.1", "[::ffff:127.0.0.1]", "2130706433", "0x7f.1", "localhost"];
     let (default, allowing) = (notifier(&[], 1), notifier(&["127.0.0.1/32"], 1));
     for host in hosts {
-        assert_eq!(default.post_json("w", &url(host), Vec::new()).await, Err(LOOPBACK), "{host}");
+        assert_eq!(default.post_json("w", &PRIVATE, &url(host), Vec::new()).await, Err(LOOPBACK), "{host}");
     }
     for tls in ["require_tls: false", "force_implicit_tls: true, tls_config: {insecure_skip_verify: true}"] {
         let mail = message("email", &format!("to: a@b.test, from: a@b.test, smarthost: '{}', {tls}", server.address));
-        assert_eq!(default.send("w", &mail).await, Err(LOOPBACK));
+        assert_eq!(default.send("w", &PRIVATE, &mail).await, Err(LOOPBACK));
     }
     let with_rpc = notifier(&["127.0.0.0/8"], port);
-    assert_eq!(with_rpc.post_json("w", &url("127.0.0.1"), Vec::new()).await, Err(ConnectError::Denied(Denial::RpcPort).into()));
+    assert_eq!(with_rpc.post_json("w", &PRIVATE, &url("127.0.0.1"), Vec::new()).await, Err(ConnectError::Denied(Denial::RpcPort).into()));
     assert!(server.connections() == 0 && !LOOPBACK.is_retriable());
     for host in hosts {
-        assert_eq!(allowing.post_json("w", &url(host), Vec::new()).await, Ok(()), "{host}");
+        assert_eq!(allowing.post_json("w", &PRIVATE, &url(host), Vec::new()).await, Ok(()), "{host}");
     }
     assert_eq!(default.post_json_for_operator(&url("127.0.0.1"), String::new()).await, Ok(()));
-    assert_eq!(default.post_json("", &url("127.0.0.1"), Vec::new()).await, Err(LOOPBACK), "the operator's connection is not shared");
+    assert_eq!(
+        default.post_json("", &PRIVATE, &url("127.0.0.1"), Vec::new()).await,
+        Err(LOOPBACK),
+        "the operator's connection is not shared"
+    );
 }
 
 #[tokio::test]
@@ -57,21 +61,21 @@ async fn redirects_and_token_requests_pass_the_policy_and_take_no_credentials_al
     .await;
     let credentials = "bearer_token: t, http_headers: {X-Key: {secrets: [k]}}";
     let (narrow, away) = (notifier(&["127.0.0.1/32"], 1), webhook(&first, "/away", credentials));
-    assert_eq!(narrow.send("w", &away).await, Err(LOOPBACK));
+    assert_eq!(narrow.send("w", &PRIVATE, &away).await, Err(LOOPBACK));
     let oauth2 = webhook(&first, "/", &format!("oauth2: {{client_id: c, token_url: 'http://{}/'}}", other.address));
-    assert!(matches!(narrow.send("w", &oauth2).await, Err(SendError::Credentials { cause, .. }) if *cause == LOOPBACK));
+    assert!(matches!(narrow.send("w", &PRIVATE, &oauth2).await, Err(SendError::Credentials { cause, .. }) if *cause == LOOPBACK));
     assert_eq!(other.connections(), 0);
 
-    assert_eq!(local_notifier().send("w", &away).await, Ok(Sent::default()));
+    assert_eq!(local_notifier().send("w", &PRIVATE, &away).await, Ok(Sent::default()));
     let forwarded = other.log().remove(0);
     assert!(forwarded.starts_with("POST / ") && forwarded.contains("\"version\":\"4\""), "{forwarded}");
     assert_eq!((header(&forwarded, "authorization"), header(&forwarded, "x-key")), (None, None));
-    narrow.send("w", &webhook(&first, "/moved", credentials)).await.unwrap();
+    narrow.send("w", &PRIVATE, &webhook(&first, "/moved", credentials)).await.unwrap();
     let moved = first.log().pop().unwrap();
     assert!(moved.starts_with("POST /here ") && header(&moved, "authorization") == Some("Bearer t"), "{moved}");
-    assert_eq!(narrow.send("w", &webhook(&first, "/loop", "")).await, Err(SendError::Redirects(10)));
-    assert!(matches!(narrow.send("w", &webhook(&first, "/file", "")).await, Err(SendError::Invalid { .. })));
-    let unfollowed = narrow.send("w", &webhook(&first, "/moved", "follow_redirects: false")).await;
+    assert_eq!(narrow.send("w", &PRIVATE, &webhook(&first, "/loop", "")).await, Err(SendError::Redirects(10)));
+    assert!(matches!(narrow.send("w", &PRIVATE, &webhook(&first, "/file", "")).await, Err(SendError::Invalid { .. })));
+    let unfollowed = narrow.send("w", &PRIVATE, &webhook(&first, "/moved", "follow_redirects: false")).await;
     assert_eq!(unfollowed.unwrap_err().to_string(), "unexpected status code 307");
 }
 
@@ -85,7 +89,7 @@ async fn a_redirect_that_would_drop_the_body_is_a_failure() {
     })
     .await;
     for (status, hint) in [(301, "with https"), (302, "with a trailing slash"), (303, "login page")] {
-        let error = local_notifier().send("w", &webhook(&server, &format!("/{status}"), "")).await.unwrap_err();
+        let error = local_notifier().send("w", &PRIVATE, &webhook(&server, &format!("/{status}"), "")).await.unwrap_err();
         let text = error.to_string();
         assert!(text.starts_with(&format!("the server redirects with status code {status}")) && text.ends_with(hint), "{text}");
         assert!(!error.is_retriable() && !text.contains("hunter2"));
@@ -118,11 +122,11 @@ async fn every_service_can_ask_to_wait() {
     ];
     let (notifier, url) = (local_notifier(), |path| format!("http://{}/{path}", server.address));
     for (kind, key, path) in table {
-        let error = notifier.send("w", &message(kind, &format!("{key}: '{}'", url(path)))).await.unwrap_err();
+        let error = notifier.send("w", &PRIVATE, &message(kind, &format!("{key}: '{}'", url(path)))).await.unwrap_err();
         let want = (true, Some(Duration::from_secs(60)), if path == "503" { "serverError" } else { "rateLimited" });
         assert_eq!((error.is_retriable(), error.retry_after(), error.reason()), want, "{kind}: {error}");
     }
-    let permanent = notifier.post_json("w", &url("400"), Vec::new()).await.unwrap_err();
+    let permanent = notifier.post_json("w", &PRIVATE, &url("400"), Vec::new()).await.unwrap_err();
     assert_eq!((permanent.is_retriable(), permanent.retry_after()), (false, None));
     let before = server.log().len();
     for _ in 0..2 {
@@ -135,7 +139,7 @@ async fn every_service_can_ask_to_wait() {
 #[tokio::test]
 async fn an_empty_body_has_a_length() {
     let server = Server::http("127.0.0.1", None, ok).await;
-    local_notifier().post_json("w", &format!("http://{}/", server.address), Vec::new()).await.unwrap();
+    local_notifier().post_json("w", &PRIVATE, &format!("http://{}/", server.address), Vec::new()).await.unwrap();
     assert_eq!(header(&server.log()[0], "content-length"), Some("0"));
 }
 
@@ -162,7 +166,7 @@ async fn failures_are_classified_and_quote_neither_url_nor_body() {
     ];
     for (kind, key, path, text, is_retriable, reason) in table {
         let message = message(kind, &format!("{key}: 'http://{}/{path}/hunter2'", server.address));
-        let error = local_notifier().send("w", &message).await.unwrap_err();
+        let error = local_notifier().send("w", &PRIVATE, &message).await.unwrap_err();
         assert_eq!((error.to_string().as_str(), error.is_retriable(), error.reason()), (text, is_retriable, reason));
         assert!(!format!("{error:?}").contains("hunter2"));
     }
@@ -175,13 +179,13 @@ async fn a_server_that_hangs_delays_no_other_server_and_no_other_workspace() {
     let hanging = Message { timeout: Some(Duration::from_secs(600)), ..webhook(&slow, "/hang", "") };
     for _ in 0..5 * SERVER_SLOTS {
         let (notifier, hanging) = (Arc::clone(&notifier), hanging.clone());
-        tokio::spawn(async move { notifier.send("a", &hanging).await });
+        tokio::spawn(async move { notifier.send("a", &PRIVATE, &hanging).await });
     }
     while slow.log().len() < SERVER_SLOTS {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    notifier.send("a", &webhook(&fast, "/", "")).await.unwrap();
-    notifier.send("b", &webhook(&slow, "/", "")).await.unwrap();
+    notifier.send("a", &PRIVATE, &webhook(&fast, "/", "")).await.unwrap();
+    notifier.send("b", &PRIVATE, &webhook(&slow, "/", "")).await.unwrap();
     assert_eq!(slow.log().len(), SERVER_SLOTS + 1);
 }
 
@@ -196,7 +200,7 @@ async fn an_oauth2_token_is_reused_within_a_workspace_until_it_is_rejected() {
     let client = format!("oauth2: {{client_id: c, client_secret: 's&1', scopes: [a, b], token_url: 'http://{}/token'}}", server.address);
     let (notifier, mut token_requests) = (local_notifier(), Vec::new());
     for (workspace, path) in [("a", "/"), ("a", "/"), ("b", "/"), ("a", "/rejects"), ("a", "/")] {
-        assert_eq!(notifier.send(workspace, &webhook(&server, path, &client)).await.is_ok(), path == "/");
+        assert_eq!(notifier.send(workspace, &PRIVATE, &webhook(&server, path, &client)).await.is_ok(), path == "/");
         token_requests.push(server.log().iter().filter(|request| request.contains(" /token ")).count());
     }
     assert_eq!(token_requests, [2, 2, 4, 4, 6]);
@@ -214,7 +218,11 @@ async fn https_uses_the_inline_certificates() {
     let notifier = local_notifier();
     let send = async |tls: String| {
         notifier
-            .send("w", &message("webhook", &format!("url: 'https://u:p%40@{}/', http_config: {{tls_config: {{{tls}}}}}", server.address)))
+            .send(
+                "w",
+                &PRIVATE,
+                &message("webhook", &format!("url: 'https://u:p%40@{}/', http_config: {{tls_config: {{{tls}}}}}", server.address)),
+            )
             .await
     };
     let Certificate { identity, ca, .. } = &certificate;
@@ -241,7 +249,7 @@ async fn sns_is_signed_with_the_credentials_of_the_assumed_role() {
     let Content::Http(http) = &mut message.content else { panic!("not HTTP") };
     let Some(alerting::receivers::AwsSigning::Workspace(own)) = http.aws.as_deref_mut() else { panic!("not the key of the workspace") };
     own.role.as_mut().unwrap().sts_url = url;
-    local_notifier().send("w", &message).await.unwrap();
+    local_notifier().send("w", &PRIVATE, &message).await.unwrap();
     let [assume, publish] = &server.log()[..] else { panic!("{:?}", server.log()) };
     assert!(assume.contains("Credential=OWN/") && assume.contains("/r/sts/") && assume.contains("RoleArn=role"), "{assume}");
     assert!(publish.contains("Credential=TEMP/") && publish.contains("/r/sns/") && publish.contains("Action=Publish"), "{publish}");
@@ -254,7 +262,7 @@ async fn an_interceptor_replaces_the_network() {
     notifier.intercept(|workspace, message| {
         Box::pin(std::future::ready(Ok(Sent { receiver_data: [(workspace.to_owned(), message.id.clone())].into() })))
     });
-    let sent = notifier.send("w", &webhook(&server, "/", "")).await.unwrap();
+    let sent = notifier.send("w", &PRIVATE, &webhook(&server, "/", "")).await.unwrap();
     assert_eq!((sent.receiver_data["w"].as_str(), server.connections()), ("n1", 0));
 }
 
@@ -266,7 +274,7 @@ async fn a_text_that_telegram_cannot_parse_is_sent_without_a_parse_mode() {
     })
     .await;
     let settings = format!("api_url: 'http://{}', bot_token: t, chat_id: 1, parse_mode: MarkdownV2, message: a.b", server.address);
-    local_notifier().send("w", &message("telegram", &settings)).await.unwrap();
+    local_notifier().send("w", &PRIVATE, &message("telegram", &settings)).await.unwrap();
     let log = server.log();
     assert!(log.len() == 2 && log[1].contains(r#""text":"a.b""#), "{log:?}");
 }

@@ -1,7 +1,7 @@
 //! Certificates and cipher suites that rustls does not take by itself.
 
 use super::servers::{Server, response};
-use super::{local_notifier, message};
+use super::{PRIVATE, local_notifier, message};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair};
@@ -49,7 +49,7 @@ async fn send(acceptor: &TlsAcceptor, tls: &str) -> Vec<Result<(), String>> {
         message("email", &format!("{mail}, smarthost: '{}', force_implicit_tls: true", implicit.address)),
         message("email", &format!("{mail}, smarthost: '{}'", upgrading.address)),
     ] {
-        results.push(local_notifier().send("w", &message).await.map(drop).map_err(|error| error.to_string()));
+        results.push(local_notifier().send("w", &PRIVATE, &message).await.map(drop).map_err(|error| error.to_string()));
     }
     results
 }
@@ -85,7 +85,7 @@ async fn a_server_without_a_common_cipher_suite_gets_an_error_that_lists_ours() 
         let server = Server::raw(reply).await;
         let mail = format!("to: a@b.test, from: a@b.test, smarthost: '{}', force_implicit_tls: true", server.address);
         for message in [message("webhook", &format!("url: 'https://{}/'", server.address)), message("email", &mail)] {
-            let error = local_notifier().send("w", &message).await.unwrap_err().to_string();
+            let error = local_notifier().send("w", &PRIVATE, &message).await.unwrap_err().to_string();
             assert!(error.starts_with("TLS handshake failed") && error.ends_with("AES-GCM or ChaCha20-Poly1305"), "{error}");
         }
     }

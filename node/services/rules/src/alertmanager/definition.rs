@@ -7,6 +7,7 @@ use crate::log::{Level, Log};
 use alerting::alertmanager::config::Addition;
 use alerting::alertmanager::definition::Definition;
 use alerting::alertmanager::mute::Muter;
+use base::reach::{Reach, Zone};
 use base::task;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -14,6 +15,7 @@ use db_client::CallError;
 use db_client::Fetched;
 use model::Timestamp;
 use parking_lot::Mutex;
+use rule_definitions::routing::DefinitionOwner;
 use std::sync::Arc;
 
 /// The definition that is in effect.
@@ -23,6 +25,10 @@ pub struct Loaded {
     pub definition: Definition,
     /// Why the stored definition is invalid. Earlier versions stored definitions without validation.
     pub error: Option<String>,
+    /// Whose definition it is.
+    pub owner: DefinitionOwner,
+    /// The number of receivers before those of the additions.
+    stored_receivers: usize,
     pub(super) version: Option<(Timestamp, u64)>,
     modified_ms: Option<Timestamp>,
     additions: Arc<[Addition]>,
@@ -44,6 +50,8 @@ impl Loaded {
         };
         let version = stored.map(|stored| (stored.created_ms, stored.version));
         Self {
+            owner: DefinitionOwner::default(),
+            stored_receivers: definition.config.receivers.len(),
             definition,
             error,
             version,
@@ -53,12 +61,17 @@ impl Loaded {
         }
     }
 
-    /// Appends the routes and receivers of AlertmanagerConfig objects. Takes too long for the reactor.
+    /// Sets the owner, and appends the routes and receivers of AlertmanagerConfig objects. Takes too long for the reactor.
     #[must_use]
-    pub fn with(mut self, additions: Arc<[Addition]>) -> Self {
+    pub fn with(mut self, owner: DefinitionOwner, additions: Arc<[Addition]>) -> Self {
         let config = Arc::make_mut(&mut self.definition.config);
         additions.iter().for_each(|addition| config.add(addition));
-        Self { additions, ..self }
+        Self { owner, additions, ..self }
+    }
+
+    /// Returns what the receiver with this index may reach. The author of the definition has not written the Kubernetes objects.
+    pub(super) fn reach_of(&self, receiver: usize) -> Reach {
+        if receiver < self.stored_receivers { self.owner.reach.clone() } else { Zone::Private.into() }
     }
 
     /// Returns `valid`, `invalid` or `missing`.
@@ -90,18 +103,21 @@ pub(super) async fn current(node: &RulesHandle, leader: &Leader) -> Result<Arc<L
     let mut cached = leader.alertmanager().loaded.lock().await;
     let workspace = node.metadata.view().workspace(leader.workspace());
     let workspace = workspace.ok_or_else(|| CallError::NoWorkspace { workspace: leader.workspace().to_owned() })?;
-    let stored = workspace.record.service.alert_manager.as_ref();
-    let version = stored.map(|stored| (stored.created_ms, stored.version));
+    let (stored, owner) = match node.definitions.alertmanager_definition(&workspace.record).await {
+        Ok(found) => found,
+        Err(error) => return cached.as_ref().map(Arc::clone).ok_or_else(|| CallError::unavailable(error)),
+    };
+    let version = stored.as_ref().map(|stored| (stored.created_ms, stored.version));
     let additions = node.definitions.alertmanager_additions(leader.workspace());
     let has_additions = |loaded: &Loaded| Arc::ptr_eq(&loaded.additions, &additions) || loaded.additions == additions;
-    if let Some(loaded) = cached.as_ref().filter(|loaded| loaded.version == version && has_additions(loaded)) {
+    if let Some(loaded) = cached.as_ref().filter(|loaded| loaded.version == version && loaded.owner == owner && has_additions(loaded)) {
         return Ok(Arc::clone(loaded));
     }
-    let stored = match node.metadata.fetch_optional(stored).await {
+    let stored = match node.metadata.fetch_optional(stored.as_ref()).await {
         Ok(stored) => stored,
         Err(error) => return cached.as_ref().map(Arc::clone).ok_or_else(|| CallError::unavailable(error)),
     };
-    let loaded = task::blocking(move || Loaded::parse(stored.as_ref()).with(additions)).await;
+    let loaded = task::blocking(move || Loaded::parse(stored.as_ref()).with(owner, additions)).await;
     let loaded = Arc::new(loaded.map_err(CallError::unavailable)?);
     if loaded.error.is_some() {
         // The reason can quote a secret.

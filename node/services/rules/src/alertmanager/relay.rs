@@ -7,6 +7,7 @@ use super::Loaded;
 use crate::RulesHandle;
 use alerting::alertmanager::dispatch::Delivery;
 use alerting::receivers::{self, Content, Message, Notification};
+use base::reach::Reach;
 use base::task;
 use db_client::CallError;
 use model::{StoreId, Timestamp};
@@ -69,12 +70,12 @@ impl Outcome {
     }
 }
 
-/// Makes the attempt on this node, without the recipients in `reached`.
-pub(super) async fn send(node: &RulesHandle, workspace: &str, message: &mut Message, reached: &BTreeSet<String>) -> Outcome {
+/// Makes the attempt on this node for the workspace that owns the receiver, without the recipients in `reached`.
+pub(super) async fn send(node: &RulesHandle, workspace: &str, reach: &Reach, message: &mut Message, reached: &BTreeSet<String>) -> Outcome {
     if let Content::Mail(mail) = &mut message.content {
         mail.to.retain(|mailbox| !reached.contains(&format!("{}@{}", mailbox.local_part, mailbox.domain)));
     }
-    match node.notifier().send(workspace, message).await {
+    match node.notifier().send(workspace, reach, message).await {
         Ok(sent) => Outcome { receiver_data: sent.receiver_data, ..Outcome::default() },
         Err(error) => Outcome {
             receiver_data: BTreeMap::new(),
@@ -94,15 +95,17 @@ pub(crate) async fn serve(node: &RulesHandle, workspace: &str, mut request: Requ
     let mut memory = node.alert_pool().notifications.enter(request.delivery.rendering_bytes()).await;
     let slot = node.notification_slot(workspace).await;
     let record = node.metadata.view().workspace(workspace).ok_or_else(|| CallError::NoWorkspace { workspace: workspace.to_owned() })?;
-    let stored = node.metadata.fetch_optional(record.record.service.alert_manager.as_ref()).await.map_err(CallError::unavailable)?;
-    let additions = node.definitions.alertmanager_additions(workspace);
+    let (stored, owner) = node.definitions.alertmanager_definition(&record.record).await.map_err(CallError::unavailable)?;
+    let stored = node.metadata.fetch_optional(stored.as_ref()).await.map_err(CallError::unavailable)?;
+    let (additions, workspace) = (node.definitions.alertmanager_additions(workspace), owner.workspace.clone());
     let rendered = task::blocking(move || {
         let _slot = slot;
-        render(&Loaded::parse(stored.as_ref()).with(additions), &request)
+        let loaded = Loaded::parse(stored.as_ref()).with(owner, additions);
+        render(&loaded, &request).map(|message| (message, loaded.reach_of(request.receiver)))
     });
-    let mut message = rendered.await.map_err(CallError::unavailable)??;
+    let (mut message, reach) = rendered.await.map_err(CallError::unavailable)??;
     memory.shrink_to(message.memory_bytes());
-    let outcome = send(node, workspace, &mut message, &reached).await;
+    let outcome = send(node, &workspace, &reach, &mut message, &reached).await;
     // The egress policy of this node must not end what the leader may still deliver.
     Ok(Outcome { is_retriable: outcome.is_retriable || outcome.is_unanswered, ..outcome })
 }

@@ -224,10 +224,11 @@ impl Sender {
         let workspace = self.leader.workspace();
         let key = (self.loaded.definition.config.routes[delivery.route].settings.receiver, delivery.integration);
         let store = self.detours.choose(&self.node, &key);
-        let server = ServerAddress::of_content(&message.content);
+        let reach = self.loaded.reach_of(key.0);
+        let server = ServerAddress::of_content(&message.content, &reach);
         let attempt = async {
             if store == self.node.local.store_id() {
-                return Box::pin(relay::send(&self.node, workspace, message, reached)).await;
+                return Box::pin(relay::send(&self.node, &self.loaded.owner.workspace, &reach, message, reached)).await;
             }
             let result = notify_through(&self.node, store, workspace, self.request(delivery, reached)).await;
             result.unwrap_or_else(|error| Outcome::unreported(store, &error))

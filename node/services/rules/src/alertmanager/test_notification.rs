@@ -139,6 +139,7 @@ fn data(receiver: &str, mut labels: KeyValues, external_url: &str, now_ms: i64) 
 /// The error is the text for the user.
 async fn attempt(node: &RulesHandle, workspace: &str, test: Arc<Test>, index: usize) -> Result<(), String> {
     let slot = node.notification_slot(workspace).await;
+    let (owner, reach) = (test.loaded.owner.workspace.clone(), test.loaded.reach_of(test.receiver));
     let rendered = task::blocking(move || {
         let (_slot, definition) = (slot, &test.loaded.definition);
         let notification = Notification {
@@ -151,7 +152,7 @@ async fn attempt(node: &RulesHandle, workspace: &str, test: Arc<Test>, index: us
         receivers::render(&definition.config.receivers[test.receiver].integrations[index], &definition.templates, &notification)
     });
     let message = rendered.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-    Box::pin(node.notifier().send(workspace, &message)).await.map(drop).map_err(|error| error.to_string())
+    Box::pin(node.notifier().send(&owner, &reach, &message)).await.map(drop).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

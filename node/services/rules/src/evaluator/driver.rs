@@ -1,5 +1,6 @@
 //! Takes one rule group through its slots, on the leader: waits for a slot, has a node evaluate it, and commits the result.
 
+mod lost_access;
 mod namesakes;
 mod pass;
 mod recovery;
@@ -62,6 +63,8 @@ pub(super) struct Driver {
     /// When the evaluation of the current slot was first attempted.
     attempted_ms: Option<Timestamp>,
     sent: Sent,
+    /// The alert that fires while the group may not read its sources.
+    lost_access: Option<alerting::rules::Alert>,
     /// The rules that an outage has left behind the group's cursor, and whether one of them waits.
     cursors: Arc<RuleCursors>,
     is_waiting: bool,
@@ -103,6 +106,7 @@ impl Driver {
             has_taken_over: false,
             attempted_ms: None,
             sent,
+            lost_access: None,
             cursors: Arc::new(cursors),
             is_waiting: false,
             added_rules: BTreeMap::new(),

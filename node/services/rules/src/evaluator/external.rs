@@ -8,6 +8,7 @@ use crate::group::{Leader, post_alerts_through};
 use crate::log::{Level, Log};
 use crate::{RulesHandle, metrics};
 use alerting::rules::{Alert, FiringPeriod};
+use base::reach::Reach;
 use db_client::CallError;
 use meta::state::WorkspaceRecord;
 use model::time::format_time;
@@ -17,6 +18,7 @@ use notify::ServerAddress;
 use parking_lot::Mutex;
 use relabel::{Relabel, Relabelled};
 use rule_definitions::destination::{Alertmanager, Key, Route};
+use rule_definitions::routing::External;
 use rule_definitions::settings::{self, Settings};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -141,8 +143,9 @@ impl Sent {
     pub(super) async fn enqueue(&mut self, node: &Arc<RulesHandle>, leader: &Arc<Leader>, slot: Cursor, rules: BTreeMap<u64, RuleAlerts>) {
         let mut sent = std::mem::take(self);
         let Some(workspace) = node.metadata.view().workspace(leader.workspace()).filter(|_| !rules.is_empty()) else { return };
-        let Ok(settings) = settings::of(&node.definitions, &workspace).await else { return };
-        let targets = node.definitions.external_alertmanagers(leader.workspace(), &settings);
+        let Ok(External { alertmanagers: targets, settings, .. }) = node.definitions.external_alertmanagers(&workspace.record).await else {
+            return;
+        };
         // The failure of an Alertmanager that has been replaced no longer counts.
         leader.evaluator().external.failed_at.lock().retain(|key, _| targets.iter().any(|target| target.key() == *key));
         *leader.evaluator().external.targets.lock() = targets.iter().map(|target| target.key()).collect();
@@ -311,13 +314,19 @@ fn count_request(node: &RulesHandle, workspace: &str, key: &Key, alerts: u64, ha
     *counted = current;
 }
 
-async fn find(node: &RulesHandle, workspace: &WorkspaceRecord, key: &Key) -> Option<Arc<Alertmanager>> {
-    let settings = settings::of_record(&node.definitions, workspace).await.unwrap_or_default();
-    node.definitions.external_alertmanagers(&workspace.id, &settings).into_iter().find(|target| target.key() == *key)
+/// An Alertmanager, and what the author of its address may reach.
+struct Target {
+    alertmanager: Arc<Alertmanager>,
+    reach: Reach,
+}
+
+async fn find(node: &RulesHandle, workspace: &WorkspaceRecord, key: &Key) -> Option<Target> {
+    let External { alertmanagers, reach, .. } = node.definitions.external_alertmanagers(workspace).await.ok()?;
+    alertmanagers.into_iter().find(|target| target.key() == *key).map(|alertmanager| Target { alertmanager, reach })
 }
 
 /// Makes up to three attempts. Before it fails, this node has made one of them, because the others may not know the Alertmanager.
-async fn post(node: &Arc<RulesHandle>, leader: &Leader, target: &Alertmanager, body: &str) -> Result<(), String> {
+async fn post(node: &Arc<RulesHandle>, leader: &Leader, target: &Target, body: &str) -> Result<(), String> {
     let by_other = post_by_detour(node, leader, target, body).await;
     if matches!(by_other, Some(Ok(()))) {
         return Ok(());
@@ -327,32 +336,32 @@ async fn post(node: &Arc<RulesHandle>, leader: &Leader, target: &Alertmanager, b
     let own = match watch_attempt(node, node.local.store_id(), server_of(target), attempt, Result::is_err).await {
         Ok(own) if own.is_ok() || by_other.is_some() => return own,
         Ok(own) => {
-            detours.pass_on(node, target.key(), node.local.store_id());
+            detours.pass_on(node, target.alertmanager.key(), node.local.store_id());
             own
         }
         Err(other) => {
-            detours.pass_to(target.key(), other);
+            detours.pass_to(target.alertmanager.key(), other);
             Err(format!("cannot connect to the server, which node {other} reaches"))
         }
     };
     if matches!(post_by_detour(node, leader, target, body).await, Some(Ok(()))) { Ok(()) } else { own }
 }
 
-fn server_of(target: &Alertmanager) -> Option<ServerAddress> {
+fn server_of(Target { alertmanager: target, reach }: &Target) -> Option<ServerAddress> {
     match target.route {
-        Route::Workspace { .. } => ServerAddress::of_url(&target.url),
+        Route::Workspace { .. } => ServerAddress::of_url(&target.url, reach),
         Route::Operator { .. } => ServerAddress::of_operator_url(&target.url),
     }
 }
 
 /// Returns `None` unless it is the turn of another node.
-async fn post_by_detour(node: &Arc<RulesHandle>, leader: &Leader, target: &Alertmanager, body: &str) -> Option<Result<(), CallError>> {
-    let (detours, key) = (&leader.evaluator().external.detours, target.key());
+async fn post_by_detour(node: &Arc<RulesHandle>, leader: &Leader, target: &Target, body: &str) -> Option<Result<(), CallError>> {
+    let (detours, key) = (&leader.evaluator().external.detours, target.alertmanager.key());
     let store = Some(detours.choose(node, &key)).filter(|store| *store != node.local.store_id())?;
-    let attempt = post_alerts_through(node, store, leader.workspace(), Batch { key, body: body.to_owned() }, target.timeout);
+    let attempt = post_alerts_through(node, store, leader.workspace(), Batch { key, body: body.to_owned() }, target.alertmanager.timeout);
     let result = watch_attempt(node, store, server_of(target), attempt, |_| false).await;
     let result = result.unwrap_or_else(|_| Err(CallError::unavailable("it cannot connect to the server")));
-    Some(result.inspect_err(|_| detours.pass_on(node, target.key(), store)))
+    Some(result.inspect_err(|_| detours.pass_on(node, target.alertmanager.key(), store)))
 }
 
 /// Alerts that a node posts for the leader. It takes the address and the credentials from its own settings.
@@ -369,12 +378,14 @@ pub(crate) async fn serve(node: &RulesHandle, id: &str, batch: Batch) -> Result<
     post_to(node, &target, id, batch.body).await.map_err(CallError::unavailable)
 }
 
-async fn post_to(node: &RulesHandle, target: &Alertmanager, workspace: &str, body: String) -> Result<(), String> {
+async fn post_to(node: &RulesHandle, Target { alertmanager: target, reach }: &Target, workspace: &str, body: String) -> Result<(), String> {
     let request = async {
         match &target.route {
-            Route::Workspace { url_with_credentials } => {
-                node.notifier().post_json(workspace, url_with_credentials, body.into_bytes()).await.map_err(|error| error.to_string())
-            }
+            Route::Workspace { url_with_credentials } => node
+                .notifier()
+                .post_json(workspace, reach, url_with_credentials, body.into_bytes())
+                .await
+                .map_err(|error| error.to_string()),
             Route::Operator { post, .. } => post(target.url.clone(), body).await,
         }
     };

@@ -79,7 +79,6 @@ pub(super) const GIVEN: &[(&str, &str)] = &[
     ("emergency.after", "30s"),
     ("self_metrics.interval", "0s"),
     ("self_metrics.alerts", "false"),
-    ("self_metrics.external_alertmanagers", "true"),
     ("backup.url", "file:///backups"),
     ("backup.endpoint", "http://127.0.0.1:1"),
     ("backup.region", "eu-west-1"),

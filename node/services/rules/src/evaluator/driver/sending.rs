@@ -45,6 +45,7 @@ impl Driver {
                 Arc::make_mut(&mut rule.alerts.0).apply(Change::Remove { key });
             }
         }
+        rules.extend(Box::pin(self.report_lost_access(slot)).await);
         self.sent.enqueue(&self.node, &self.leader, slot, rules).await;
     }
 

@@ -34,7 +34,7 @@ struct SigningClient {
 pub(super) fn client(node: &ScraperHandle, identity: &AwsIdentity, entry: &Entry, unsigned: Post) -> Post {
     let http = &entry.http;
     let client = Arc::new(SigningClient {
-        poster: Poster::new(node.fetcher(), node.local.config(), false, KEPT_CONNECTIONS),
+        poster: Poster::new(node.fetcher(), node.local.config(), None, KEPT_CONNECTIONS),
         signer: Sigv4Signer::new(node.local.config(), node.local.clock(), identity.clone(), http, false),
         // A signature is valid for one URL.
         http: HttpClient { follow_redirects: false, ..http.clone() },
