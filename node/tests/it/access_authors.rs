@@ -2,7 +2,7 @@
 //! Flotilla's own alerts. Every address here is a listener that the test has opened on loopback.
 
 use crate::support::scrape::Peer;
-use crate::support::{AS_ROOT, Caller, Secured, Single, ctl_text, eventually, eventually_async, now_ms, series};
+use crate::support::{AS_ROOT, Caller, Secured, Single, ctl_text, eventually, eventually_async, http, now_ms, series};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -24,8 +24,10 @@ fn settings(peer: &Peer) -> String {
     format!("alerting: {{alertmanagers: [static_configs: [targets: ['127.0.0.1:{}']]]}}", peer.port)
 }
 
-fn destination(peer: &Peer) -> String {
-    format!("remote_write: [{{name: d, url: '{}', queue_config: {{batch_send_deadline: 100ms}}}}]", url(peer))
+/// Starts a server that accepts all samples, and returns its configuration.
+async fn destination() -> String {
+    let url = http::serve(axum::Router::new().fallback(async |_: axum::body::Bytes| reqwest::StatusCode::NO_CONTENT)).await;
+    format!("remote_write: [{{name: d, url: '{url}', queue_config: {{batch_send_deadline: 100ms}}}}]")
 }
 
 fn has(peer: &Peer, text: &str) -> bool {
@@ -53,11 +55,11 @@ fn allow(action: &str) -> Value {
 async fn only_an_operator_stores_a_loopback_address_and_a_revert_does_not_lend_it_to_a_tenant() {
     let node = Secured::start(&["--self-metrics.interval=0"]).await;
     let (tenant, operator) = (&node.owner, node.user("operator", json!([allow("aps:*"), allow("flotilla:ChangeCluster")])).await);
-    let [hook, external, copy] = [(); 3].map(|()| Peer::start());
+    let [hook, external] = [(); 2].map(|()| Peer::start());
     let documents = [
         (Method::POST, DEFINITION, definition(&url(&hook))),
         (Method::PUT, SETTINGS, settings(&external)),
-        (Method::PUT, FORWARDING, destination(&copy)),
+        (Method::PUT, FORWARDING, destination().await),
     ];
     for (method, path, body) in documents {
         for body in [body.replace("127.0.0.1", "localhost"), body.clone()] {
@@ -126,10 +128,10 @@ async fn the_own_alerts_go_to_no_address_that_a_tenant_has_stored() {
 #[tokio::test]
 async fn a_lapsed_grant_is_suspended_until_the_permission_returns_or_it_is_taken_over() {
     let node = Secured::start(&[ALLOW, "--self-metrics.interval=0"]).await;
-    let (owner, root, [hook, external, copy]) = (&node.owner, Caller::root(&node.world.url), [(); 3].map(|()| Peer::start()));
+    let (owner, root, [hook, external]) = (&node.owner, Caller::root(&node.world.url), [(); 2].map(|()| Peer::start()));
     root.succeed(Method::PUT, "/cluster/workspaces/reader", "").await;
     let ann = node.user("ann", allow("aps:*")).await;
-    ann.succeed(Method::PUT, FORWARDING, destination(&copy)).await;
+    ann.succeed(Method::PUT, FORWARDING, destination().await).await;
     ann.succeed(Method::POST, &DEFINITION.replace("default", "reader"), definition(&url(&hook))).await;
     ann.succeed(Method::PUT, &SETTINGS.replace("default", "reader"), settings(&external)).await;
     for source in ["default", "reader"] {

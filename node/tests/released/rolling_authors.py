@@ -45,7 +45,7 @@ class Scenario:
         policy = {"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "aps:*", "Resource": "*"}}
         ask(self.port, "/access/create-user", ROOT, {"name": name})
         ask(self.port, "/access/put-inline-policy", ROOT, {"holder": {"kind": "user", "name": name}, "name": "p", "document": json.dumps(policy)})
-        return "Bearer " + str(ask(self.port, "/access/create-token", ROOT, {"user": name})[1]["token"])
+        return "Bearer " + str(ask(self.port, "/access/create-token", ROOT, {"user": name})[1]["data"]["token"])
 
     def define(self, user: str, port: int) -> int:
         config = {"route": {"receiver": "r", "group_by": ["alertname"], "group_wait": "0s"}}
@@ -116,7 +116,7 @@ def main() -> None:
     access_key, secret_key = ROOT.split(":")
     flags = ["--auth", f"--root-access-key={access_key}", f"--root-secret-key={secret_key}", "--storage.min-free=64MiB", ALLOW]
     with tempfile.TemporaryDirectory() as folder:
-        flags += ["--self-metrics.alerts=false", f"--backup.url=file://{tempfile.mkdtemp(dir=folder)}"]
+        flags += ["--root-may-write=true", "--self-metrics.alerts=false", f"--backup.url=file://{tempfile.mkdtemp(dir=folder)}"]
         cluster = Cluster({"nodes": 3, "port": 22440, "flags": flags}, Path(folder))
         try:
             upgrade(cluster, new, last, servers[0].server_port, servers[1].server_port)
