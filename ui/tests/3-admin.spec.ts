@@ -58,11 +58,11 @@ test("a destination shows its error and the range that it has skipped", async ({
   // The cluster refuses requests without credentials.
   await cluster.send(route, `remote_write: [{name: <b>, url: "${cluster.url}/api/v1/write"}]`, "PUT");
   for (const age of [500, 50]) await cluster.send(`${route}/destinations/<b>/seek?time=${Date.now() / 1000 - age}`, undefined, "POST");
-  await expect.poll(async () => (await cluster.send(`${route}/status`)).text()).toContain("401");
+  await expect.poll(async () => (await cluster.send(`${route}/status`)).text()).toContain("Forbidden");
   await open("workspaces");
   const section = page.getByRole("region", { name: "Forwarding" });
   await expect(section.getByRole("row", { name: "<b>" })).toContainText("failing");
-  await expect(section.getByRole("alert")).toContainText(/401[^]*Lacks the samples from .* \(seek\)/);
+  await expect(section.getByRole("alert")).toContainText(/Forbidden[^]*Lacks the samples from .* \(seek\)/);
   await cluster.send(route, undefined, "DELETE");
 });
 
