@@ -14,7 +14,9 @@ use crate::watch::Watch;
 use api::ApiHandle;
 use base::config::{Config, FileArgs, Flags};
 use clap::{Args as _, FromArgMatches as _};
+use cluster::copies::Copies;
 use cluster::exposition::Exposition;
+use cluster::identity::{Identity, Membership};
 use model::{ReplicaId, ShardId, StoreId};
 use parking_lot::Mutex;
 use raft::GroupStatus;
@@ -68,6 +70,9 @@ impl Store {
         let plan = &stage.plan;
         let pace = Random::new(plan.seed, &format!("disk {id}"));
         let config = config(directory, id, flags)?;
+        if plan.stores == 2 {
+            found_as_pair(&config, id).map_err(|error| error.to_string())?;
+        }
         // The invariants cannot read an encrypted log.
         let watch = if config.storage.encryption_key_file.is_some() { Watch::unchecked() } else { stage.watch.clone() };
         Ok(Self {
@@ -217,6 +222,18 @@ async fn do_inside(node: &ApiHandle, work: Inside) {
     }
 }
 
+/// Two nodes refuse to bootstrap, so this writes the identity with which version 0.5.0 began such a cluster.
+fn found_as_pair(config: &Config, id: StoreId) -> Result<(), Box<dyn std::error::Error>> {
+    let founders = [1, 2].map(|store| (format!("{}:{RPC_PORT}", host_of(StoreId(store))), format!("disk-{store}")));
+    let membership = Membership { store_id: id.0, cluster_id: None, founders: founders.into(), peers: [].into() };
+    std::fs::create_dir_all(&config.node.data)?;
+    let mut identity = Identity::open(&config.node.data)?;
+    Copies::begin(config, &membership)?;
+    identity.incarnation = format!("disk-{}", id.0);
+    identity.membership = Some(membership);
+    Ok(identity.store(&config.node.data)?)
+}
+
 /// Returns the flag that makes a node bootstrap a cluster with `stores`, or join theirs.
 pub(super) fn initial_nodes(stores: impl Iterator<Item = StoreId>) -> String {
     let addresses: Vec<String> = stores.map(|store| format!("{}:{RPC_PORT}", host_of(store))).collect();
@@ -226,8 +243,7 @@ pub(super) fn initial_nodes(stores: impl Iterator<Item = StoreId>) -> String {
 /// Returns the flags that a plan gives to every node.
 pub(super) fn flags(directory: &Path, plan: &Plan) -> Vec<String> {
     let flags = [
-        // Two nodes do not bootstrap, so the second joins.
-        initial_nodes((1..=if plan.stores == 2 { 1 } else { plan.stores }).map(StoreId)),
+        initial_nodes((1..=plan.stores).map(StoreId)),
         format!("--cluster.hibernate-after={}", if plan.hibernate_after.is_some() { "1s" } else { "0" }),
         format!("--cluster.initial-shards={}", if plan.stores >= 3 && plan.case.is_none() { 3 } else { 1 }),
         format!("--cluster.scale-lead={}ms", plan.scale_lead.as_millis()),

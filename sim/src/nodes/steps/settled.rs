@@ -6,9 +6,6 @@ use meta::placement::{held, lasting_stores};
 /// Returns what is still waited for.
 pub(super) fn obstacle(control: &Control) -> Option<String> {
     let Some(meta) = control.newest() else { return Some("a node to be ready".to_owned()) };
-    if meta.stores.len() < control.stores.len() {
-        return Some("all nodes to join".to_owned());
-    }
     let statuses = control.statuses();
     // Every operation begins with three replicas, or with one on two nodes.
     let copies = if control.stores.len() >= 3 { lasting_stores(&meta).min(3) } else { 1 };
