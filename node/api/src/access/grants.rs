@@ -213,7 +213,7 @@ pub(crate) async fn answer(
             return Ok(respond::json(success(kept.filter(|(_, kept)| !kept.is_empty()).collect::<BTreeMap<_, _>>())));
         }
         GrantEndpoint::EndKeptAddresses => {
-            let ended = end_addresses(node, &meta, part("workspace"), params.get("address")).await?;
+            let ended = end_addresses(node, &meta, part("id"), params.get("address")).await?;
             propagation::wait(node.cluster()).await;
             return Ok(respond::json(success(ended)));
         }

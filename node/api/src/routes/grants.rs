@@ -38,5 +38,5 @@ pub(super) static ROUTES: [Route; 8] = [
     of_cluster(MethodFilter::DELETE, "/cluster/grants/scrapers/{scraper}", Action::ChangeCluster, E::EndScraperGrant),
     of_cluster(MethodFilter::POST, "/cluster/grants/take-over", Action::ChangeCluster, E::TakeOverGrants),
     of_cluster(MethodFilter::GET, "/cluster/grants/addresses", Action::ReadCluster, E::ListKeptAddresses),
-    of_cluster(MethodFilter::DELETE, "/cluster/grants/addresses/{workspace}", Action::ChangeCluster, E::EndKeptAddresses),
+    of_cluster(MethodFilter::DELETE, "/cluster/workspaces/{id}/kept-addresses", Action::ChangeCluster, E::EndKeptAddresses),
 ];

@@ -55,7 +55,7 @@ pub(super) async fn run(args: &CtlArgs, GrantsArgs { workspace, command }: &Gran
         Some(GrantsCommand::Addresses) => return addresses(args, &caller, workspace.as_ref()).await,
         Some(GrantsCommand::EndAddress { address }) => {
             let id = workspace.as_ref().ok_or_else(|| CtlError::Refused("name the workspace with --workspace".to_owned()))?;
-            let path = format!("cluster/grants/addresses/{}", escape(id));
+            let path = format!("cluster/workspaces/{}/kept-addresses", escape(id));
             caller.ask_confirmed(Method::DELETE, &path, &[("address", address.clone())]).await?;
             return addresses(args, &caller, Some(id)).await;
         }
