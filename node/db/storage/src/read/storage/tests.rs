@@ -141,6 +141,9 @@ fn compare(replica: &Replica, text: &str, params: QueryParams) -> (u64, usize) {
     let mut in_parts = plan.evaluate(text, &series, &divided).unwrap();
     // What is held at one time depends on how the threads interleave.
     (in_parts.stats.bytes_peak, in_parts.stats.samples_peak) = (0, whole.stats.samples_peak);
+    // Only parts learn that a count needs no values, and then they may read less.
+    assert!(in_parts.stats.samples_read <= whole.stats.samples_read);
+    in_parts.stats.samples_read = whole.stats.samples_read;
     assert_eq!(format!("{in_parts:?}"), format!("{whole:?}"), "{text} {params:?} in parts");
     (whole.stats.samples_queryable, counted.samples.get())
 }
@@ -206,6 +209,13 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn a_count_just_before_the_newest_sample_is_the_same_in_parts() {
+    let mut replica = Replica::new();
+    replica.run(300, 0);
+    compare(&replica, "count by (__name__) (m_total)", QueryParams::instant(replica.now_ms - 1));
 }
 
 #[test]
