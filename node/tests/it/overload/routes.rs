@@ -36,7 +36,8 @@ const BOUNDED: &str = "BuildInfo Features ActiveQueries CancelQuery DeleteSeries
     DeleteAlertManagerDefinition DescribeLoggingConfiguration DeleteLoggingConfiguration DescribeQueryLoggingConfiguration
     DeleteQueryLoggingConfiguration ListScrapers GetDefaultScraperConfiguration DescribeScraper DeleteScraper
     DescribeScraperLoggingConfiguration DeleteScraperLoggingConfiguration CreateAnomalyDetector ListAnomalyDetectors PutAnomalyDetector
-    DescribeAnomalyDetector DeleteAnomalyDetector ListRemovals UndoRemoval PurgeRemoval ListVersions GetVersion";
+    DescribeAnomalyDetector DeleteAnomalyDetector ListRemovals UndoRemoval PurgeRemoval ListVersions GetVersion TakeOverGrants
+    ListKeptAddresses EndKeptAddresses";
 
 /// Returns the innermost name of the endpoint of a route.
 fn name_of(route: &Route) -> String {

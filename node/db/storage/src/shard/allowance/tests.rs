@@ -145,6 +145,7 @@ async fn a_backlog_waits_a_minute_for_series_memory_and_anew_once_there_was_room
         leader.measure(Room::default());
         assert!(!leader.allowance.refuses_backlog_series());
         tokio::time::advance(BACKLOG_WAIT - Duration::from_secs(1)).await;
+        leader.measure(Room::default());
         assert!(!leader.allowance.refuses_backlog_series());
         tokio::time::advance(Duration::from_secs(1)).await;
         assert!(leader.allowance.refuses_backlog_series());
