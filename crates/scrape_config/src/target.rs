@@ -15,6 +15,7 @@ use model::time::{format_duration, parse_duration};
 use relabel::RelabelRule;
 use relabel::{Relabel, Relabelled};
 use serde::{Deserialize, Serialize};
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
 
 /// The label with the host and port of a target.
@@ -30,7 +31,7 @@ const ALWAYS_CLASSIC: &str = "__always_scrape_classic_histograms__";
 const CONVERT_CLASSIC: &str = "__convert_classic_histograms_to_nhcb__";
 const PARAM_PREFIX: &str = "__param_";
 
-/// The dropped targets of one job that are listed, and their memory.
+/// The dropped targets of one job that are listed, and the memory of that list.
 const DROPPED_MAX: usize = 1000;
 const DROPPED_BYTES_MAX: usize = 4 << 20;
 /// The errors of one job that are listed.
@@ -83,16 +84,39 @@ pub struct Histograms {
 }
 
 /// The targets of one job.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Targets {
     /// The kept targets, without duplicates, sorted by labels and URL.
     pub active: Vec<Target>,
-    /// The discovered labels of the first dropped targets.
-    pub dropped: Vec<LabelSet>,
+    /// Where the first dropped targets are. Many jobs drop the same targets, so [`Targets::dropped_labels`] copies them only on demand.
+    pub dropped: Vec<TargetPosition>,
+    /// The positions of the groups that have a target which is not dropped, in order.
+    pub used_groups: Vec<usize>,
     /// The number of all dropped targets.
     pub dropped_count: u64,
     /// Why the first invalid targets are invalid. If there are more, the last item counts them.
     pub errors: Vec<String>,
+}
+
+/// The place of a target in a list of groups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TargetPosition {
+    group: usize,
+    target: usize,
+}
+
+impl Targets {
+    /// Returns the discovered labels of the first dropped targets, given the job and the groups that these targets are of.
+    pub fn dropped_labels<'a>(&'a self, job: &Job, groups: &'a [impl Borrow<TargetGroup>]) -> impl Iterator<Item = LabelSet> + 'a {
+        let defaults = job_labels(job);
+        let mut listed_bytes = 0;
+        self.dropped.iter().map_while(move |position| {
+            let group = groups.get(position.group).filter(|_| listed_bytes < DROPPED_BYTES_MAX)?.borrow();
+            let labels = discovered(group.targets.get(position.target)?, &group.labels, &defaults);
+            listed_bytes += bytes(labels.iter().copied());
+            Some(owned(&labels))
+        })
+    }
 }
 
 /// What one rule made of a target.
@@ -131,21 +155,42 @@ enum Invalid {
 
 /// Relabels the targets that were discovered for `job`. It can take seconds, so it belongs on a worker thread.
 pub fn targets<'a>(job: &Job, groups: impl IntoIterator<Item = &'a TargetGroup>) -> Targets {
+    targets_except(job, groups, |_| false)
+}
+
+/// As [`targets`], but does not relabel the groups of which `is_dropped` knows that the job drops all their targets.
+pub fn targets_except<'a>(
+    job: &Job,
+    groups: impl IntoIterator<Item = &'a TargetGroup>,
+    is_dropped: impl Fn(&TargetGroup) -> bool,
+) -> Targets {
     let relabel = match Relabel::of_job(&job.relabel) {
         Ok(relabel) => relabel,
         Err(error) => return Targets { errors: vec![format!("relabel_configs: {error}")], ..Targets::default() },
     };
     let defaults = job_labels(job);
     let mut lists = Lists::new(job);
-    for group in groups {
+    for (at, group) in groups.into_iter().enumerate() {
+        let positions = (0..group.targets.len()).map(|target| TargetPosition { group: at, target });
+        if is_dropped(group) {
+            positions.for_each(|position| lists.add_dropped(position));
+            continue;
+        }
+        let dropped_before = lists.targets.dropped_count;
         let is_oversized = is_too_large(group.labels.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-        for own in &group.targets {
+        for (own, position) in group.targets.iter().zip(positions) {
             let address = own.get(ADDRESS).or_else(|| group.labels.get(ADDRESS)).map_or("", String::as_str);
-            let added =
-                if is_oversized { Err(Invalid::TooLarge) } else { lists.add(job, &relabel, &discovered(own, &group.labels, &defaults)) };
+            let added = if is_oversized {
+                Err(Invalid::TooLarge)
+            } else {
+                lists.add(job, &relabel, &discovered(own, &group.labels, &defaults), position)
+            };
             if let Err(error) = added {
                 lists.add_error(address, &error);
             }
+        }
+        if lists.targets.dropped_count - dropped_before < group.targets.len() as u64 {
+            lists.targets.used_groups.push(at);
         }
     }
     lists.finish()
@@ -184,7 +229,6 @@ pub fn relabel_steps(job: &Job, discovered: &LabelSet) -> Vec<RelabelStep> {
 struct Lists {
     targets: Targets,
     dropped_max: usize,
-    dropped_bytes: usize,
     active_bytes: usize,
     error_count: usize,
 }
@@ -192,10 +236,10 @@ struct Lists {
 impl Lists {
     fn new(job: &Job) -> Self {
         let dropped_max = usize::try_from(job.dropped_targets_max).ok().filter(|max| (1..DROPPED_MAX).contains(max)).unwrap_or(DROPPED_MAX);
-        Self { targets: Targets::default(), dropped_max, dropped_bytes: 0, active_bytes: 0, error_count: 0 }
+        Self { targets: Targets::default(), dropped_max, active_bytes: 0, error_count: 0 }
     }
 
-    fn add(&mut self, job: &Job, relabel: &Relabel, discovered: &Pairs<'_>) -> Result<(), Invalid> {
+    fn add(&mut self, job: &Job, relabel: &Relabel, discovered: &Pairs<'_>, position: TargetPosition) -> Result<(), Invalid> {
         if is_too_large(discovered.iter().copied()) {
             return Err(Invalid::TooLarge);
         }
@@ -203,13 +247,16 @@ impl Lists {
             Relabelled::Unchanged => self.add_active(job, discovered, discovered),
             Relabelled::Changed(edited) => self.add_active(job, discovered, &edited.labels()),
             Relabelled::Dropped => {
-                self.targets.dropped_count += 1;
-                if self.targets.dropped.len() < self.dropped_max && self.dropped_bytes < DROPPED_BYTES_MAX {
-                    self.dropped_bytes += bytes(discovered.iter().copied());
-                    self.targets.dropped.push(owned(discovered));
-                }
+                self.add_dropped(position);
                 Ok(())
             }
+        }
+    }
+
+    fn add_dropped(&mut self, position: TargetPosition) {
+        self.targets.dropped_count += 1;
+        if self.targets.dropped.len() < self.dropped_max {
+            self.targets.dropped.push(position);
         }
     }
 

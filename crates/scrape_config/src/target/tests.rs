@@ -129,7 +129,7 @@ fn the_steps_end_with_the_rule_that_drops_a_target() {
         job("static_configs: [{targets: [h]}], relabel_configs: [{action: labelkeep, regex: job}, {target_label: a, replacement: b}, \
         {action: keep, source_labels: [a], regex: b}, {action: drop}, {action: keep}]");
     let [Discovery::Static(groups)] = &job.discovery[..] else { panic!("{job:?}") };
-    let steps = relabel_steps(&job, &targets(&job, groups).dropped[0]);
+    let steps = relabel_steps(&job, &targets(&job, groups).dropped_labels(&job, groups).next().unwrap());
     let steps: Vec<_> = steps.iter().map(|step| format!("{} {}: {}", step.rule.action, step.is_kept, text(&step.output))).collect();
     assert_eq!(steps, ["labelkeep true: job=j", "replace true: a=b job=j", "keep true: a=b job=j", "drop false: "]);
 }

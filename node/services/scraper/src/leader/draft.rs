@@ -1,13 +1,16 @@
-//! Builds a list from the results of discovery. Relabeling is repeated only for the mechanisms and pools that have changed.
+//! Builds a list from the results of discovery. Relabeling is repeated only for the mechanisms and pools that have changed, and not for
+//! the unchanged groups that a job has dropped. Each of many monitors drops nearly all groups.
 
 use crate::definitions::{Pool, Problem};
 use crate::list::merge::{self, Progress};
 use crate::list::{Entry, List, ListedPool, Origin, Shared, Spec};
 use crate::status::{Dropped, Filter, Report};
+use parking_lot::Mutex;
+use scrape_config::LabelSet;
 use scrape_config::discovery::{Discovery, TargetGroup};
 use scrape_config::job::Job;
 use scrape_config::target::Targets;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, OnceLock};
 
 /// The most dropped targets in one report, of all pools together.
@@ -29,6 +32,23 @@ pub(super) struct MechanismDraft {
     pub(super) error: Option<String>,
     /// The active targets of `groups`, and what else relabeling has found.
     pub(super) relabeled: Arc<OnceLock<(Vec<Shared<Entry>>, Targets)>>,
+    /// An earlier result under the same rules. Relabeling takes it.
+    pub(super) earlier: Arc<Mutex<Option<EarlierGroups>>>,
+}
+
+/// Groups that have been relabeled. They are held so that their addresses identify them.
+#[derive(Debug)]
+pub(super) struct EarlierGroups {
+    groups: Arc<[Arc<TargetGroup>]>,
+    /// See [`Targets::used_groups`].
+    used: Vec<usize>,
+}
+
+impl EarlierGroups {
+    fn dropped(&self) -> HashSet<*const TargetGroup> {
+        let dropped = self.groups.iter().enumerate().filter(|(at, _)| self.used.binary_search(at).is_err());
+        dropped.map(|(_, group)| Arc::as_ptr(group)).collect()
+    }
 }
 
 #[derive(Debug)]
@@ -73,10 +93,30 @@ impl MechanismDraft {
         self.groups.is_none() && self.error.is_none()
     }
 
+    /// Returns the state after a complete result.
+    pub(super) fn with_groups(&self, groups: Vec<Arc<TargetGroup>>) -> Self {
+        let unread = groups.iter().filter_map(|group| crate::discovery::unread_origin(group));
+        let unread = unread.map(|(label, value)| (label.clone(), value.clone())).collect();
+        let earlier = match (&self.groups, self.relabeled.get()) {
+            (Some(groups), Some((_, targets))) => {
+                Arc::new(Mutex::new(Some(EarlierGroups { groups: Arc::clone(groups), used: targets.used_groups.clone() })))
+            }
+            _ => Arc::clone(&self.earlier),
+        };
+        Self { key: self.key, groups: Some(groups.into()), unread, earlier, ..Self::default() }
+    }
+
+    fn dropped_labels<'a>(&'a self, job: &'a Job) -> impl Iterator<Item = LabelSet> + 'a {
+        self.groups.iter().zip(self.relabeled.get()).flat_map(|(groups, (_, targets))| targets.dropped_labels(job, groups))
+    }
+
     fn progress(&self, workspace: &str, job: &Job) -> Progress<'_> {
         let Some(groups) = &self.groups else { return if self.is_waiting() { Progress::Waiting } else { Progress::Failed } };
         let (entries, _) = self.relabeled.get_or_init(|| {
-            let mut targets = scrape_config::target::targets(job, groups.iter().map(|group| &**group));
+            let earlier = self.earlier.lock().take();
+            let dropped = earlier.as_ref().map(EarlierGroups::dropped).unwrap_or_default();
+            let is_dropped = |group: &TargetGroup| dropped.contains(&std::ptr::from_ref(group));
+            let mut targets = scrape_config::target::targets_except(job, groups.iter().map(|group| &**group), is_dropped);
             let active = std::mem::take(&mut targets.active).into_iter();
             (active.map(|target| Shared::from(Entry::new(workspace, self.key, target))).collect(), targets)
         });
@@ -155,7 +195,7 @@ impl Findings {
         let share = if filter.dropped { (DROPPED_MAX / pools.len().max(1)).max(1) } else { 0 };
         let dropped = pools.into_iter().map(|draft| {
             let keep = usize::try_from(draft.pool.job.dropped_targets_max).ok().filter(|keep| *keep > 0).unwrap_or(usize::MAX);
-            let labels = draft.relabeled().flat_map(|targets| &targets.dropped).take(keep.min(share)).cloned().collect();
+            let labels = draft.mechanisms.iter().flat_map(|one| one.dropped_labels(&draft.pool.job)).take(keep.min(share)).collect();
             (draft.pool.name.clone(), Dropped { labels, count: draft.relabeled().map(|targets| targets.dropped_count).sum() })
         });
         Report { problems: self.problems.clone(), dropped: dropped.collect(), ..Report::default() }

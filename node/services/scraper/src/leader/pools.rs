@@ -104,12 +104,7 @@ impl Pools {
         let Some(followed) = self.followed.get_mut(&discovered.pool) else { return };
         let Some(mechanism) = followed.mechanisms.iter_mut().find(|mechanism| mechanism.draft.key == discovered.mechanism) else { return };
         match discovered.result {
-            Ok(groups) => {
-                let unread = groups.iter().filter_map(|group| crate::discovery::unread_origin(group));
-                let unread = unread.map(|(label, value)| (label.clone(), value.clone())).collect();
-                mechanism.draft =
-                    MechanismDraft { key: discovered.mechanism, groups: Some(groups.into()), unread, ..MechanismDraft::default() }
-            }
+            Ok(groups) => mechanism.draft = mechanism.draft.with_groups(groups),
             Err(error) => mechanism.draft.error = Some(error),
         }
         followed.built = Arc::default();
@@ -159,6 +154,7 @@ fn mechanisms<E: ToString + 'static>(
             let mut kept = old.swap_remove(position);
             // The relabel rules may have changed.
             kept.draft.relabeled = Arc::default();
+            kept.draft.earlier = Arc::default();
             mechanisms.push(kept);
         } else if mechanisms.iter().all(|mechanism| mechanism.draft.key != key) {
             let name = pool.name.clone();
@@ -201,6 +197,51 @@ mod tests {
         assert_eq!(pools.followed["p"].mechanisms.len(), 2);
         let is_running: Vec<bool> = first.iter_mut().map(|stream| stream.next().now_or_never().unwrap().is_some()).collect();
         assert_eq!(is_running, [true, false]);
+    }
+
+    /// The oracle is a leader that starts with the same groups and rules.
+    #[test]
+    fn groups_and_rules_that_change_give_the_targets_of_a_new_leader() {
+        let start = |pools: &mut Pools, kept: u64| {
+            let rules = format!(r#"[{{"action":"keep","source_labels":["__address__"],"regex":".*{kept}"}}]"#);
+            let mut pool = pool("p", 1000, &["a"]);
+            let job = Arc::make_mut(&mut pool.job);
+            (job.relabel, job.timeout_ms) = (serde_json::from_str(&rules).unwrap(), 1000);
+            define(pools, Origin::File, Some(vec![pool]));
+        };
+        let record = |pools: &mut Pools, groups: &[Arc<TargetGroup>]| {
+            let mechanism = pools.followed["p"].mechanisms[0].draft.key;
+            pools.record(Discovered { pool: "p".to_owned(), mechanism, result: Ok(groups.to_vec()) });
+        };
+        let outcome = |pools: &mut Pools| {
+            let (list, findings) = pools.draft("w", pools.started_at).build(None);
+            let dropped = findings.report(&crate::status::Filter { dropped: true, ..Default::default() }).dropped.remove("p").unwrap();
+            (list["p"].entries().map(|entry| entry.target.url.clone()).collect::<Vec<_>>(), dropped.count, dropped.labels)
+        };
+        let (mut pools, mut groups, mut kept, mut active) = (Pools::new(Instant::now()), Vec::new(), 0, 0);
+        start(&mut pools, kept);
+        for step in 0..400 {
+            let random = |salt: u64, below: u64| digest(&(step, salt)).0 % below;
+            let target = |n| [("__address__".to_owned(), format!("h{step}:{}", random(n, 3)))].into();
+            let group = Arc::new(TargetGroup { targets: (0..random(5, 4)).map(target).collect(), ..TargetGroup::default() });
+            groups.insert(random(6, groups.len() as u64 + 1) as usize, group);
+            groups.truncate(12);
+            record(&mut pools, &groups);
+            if random(7, 10) == 0 {
+                kept = random(8, 3);
+                start(&mut pools, kept);
+            }
+            if random(9, 3) > 0 {
+                let mut new = Pools::new(Instant::now());
+                start(&mut new, kept);
+                record(&mut new, &groups);
+                let found = outcome(&mut pools);
+                assert_eq!(found, outcome(&mut new), "step {step}");
+                assert_eq!(found.1, found.2.len() as u64);
+                active += found.0.len();
+            }
+        }
+        assert!(active > 400);
     }
 
     #[test]

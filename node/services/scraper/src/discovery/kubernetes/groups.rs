@@ -5,10 +5,10 @@ use super::watch::{Query, Snapshot, State, scopes};
 use super::{KubernetesError, Lists, Watches, retry, roles};
 use crate::discovery::poll;
 use futures::{FutureExt, StreamExt, stream};
-use parking_lot::Mutex;
-use scrape_config::discovery::{Attach, Kubernetes, Role, TargetGroup};
-use std::collections::{BTreeSet, HashMap};
+use scrape_config::discovery::{Attach, Kubernetes, KubernetesApi, Role, TargetGroup};
+use std::collections::HashMap;
 use std::sync::Arc;
+use tokio::sync::Mutex;
 
 /// Follows the groups of one entry, whose API is that of the operator or of a source.
 pub(super) fn follow(watches: &Watches, config: Kubernetes, is_tenant: bool) -> Lists<TargetGroup> {
@@ -22,10 +22,10 @@ async fn open(watches: Watches, mut config: Kubernetes, is_tenant: bool) -> Resu
     } else if config.own_namespace {
         config.namespaces.push(watches.connection(&config.api).client().await?.default_namespace().trim().to_owned());
     }
-    let builder = Builder::new(config.role, config.attach);
-    let mut queries = Vec::new();
-    let scopes = Arc::new(scopes(&config.namespaces)?);
-    for scope in scopes.iter() {
+    let (mut queries, mut builders) = (Vec::new(), Vec::new());
+    for scope in scopes(&config.namespaces)? {
+        let builder = Builder::new(config.role, config.attach);
+        let first = queries.len();
         queries.extend(builder.kinds.iter().map(|kind| {
             let selector = config.selectors.iter().find(|selector| kind_of(selector.role) == *kind);
             Query {
@@ -35,33 +35,38 @@ async fn open(watches: Watches, mut config: Kubernetes, is_tenant: bool) -> Resu
                 field: selector.map(|selector| selector.field.clone()).unwrap_or_default(),
             }
         }));
+        let key = BuilderKey { api: config.api.clone(), queries: queries[first..].to_vec(), attach: config.attach, is_tenant };
+        builders.push((scope, watches.share_builder(key, builder)));
     }
-    let builder = Arc::new(Mutex::new(builder));
+    let builders = Arc::new(builders);
     let lists = watches.subscribe(&config.api, &queries, is_tenant)?.then(move |states| {
-        let (builder, scopes) = (Arc::clone(&builder), Arc::clone(&scopes));
-        let built = base::task::blocking(move || results(&mut builder.lock(), &scopes, &states));
-        async move { stream::iter(built.await.unwrap_or_else(|error| vec![Err(KubernetesError::client(error))])) }
+        let builders = Arc::clone(&builders);
+        async move {
+            let list = list(&builders, &states).await.transpose();
+            stream::iter(list.into_iter().chain(states.iter().find_map(|state| state.error.clone()).map(Err)))
+        }
     });
     Ok(lists.flatten().boxed())
 }
 
-/// Returns the list if any namespace is current, and then the first error. A namespace that fails keeps the targets that it had.
-fn results(
-    builder: &mut Builder,
-    scopes: &BTreeSet<Option<String>>,
-    states: &[State],
-) -> Vec<Result<Vec<Arc<TargetGroup>>, KubernetesError>> {
-    let (mut snapshots, mut unread, mut is_any_current) = (Vec::new(), Vec::new(), false);
-    for (scope, states) in scopes.iter().zip(states.chunks_exact(builder.kinds.len())) {
-        if let Some(listed) = states.iter().map(|state| state.objects.clone()).collect::<Option<Vec<Snapshot>>>() {
-            snapshots.extend(listed);
-            is_any_current |= states.iter().all(|state| state.error.is_none());
-        } else {
+/// Returns the list if any namespace is current. A namespace that fails keeps the targets that it had.
+async fn list(builders: &[(Option<String>, SharedBuilder)], states: &[State]) -> Result<Option<Vec<Arc<TargetGroup>>>, KubernetesError> {
+    let (mut groups, mut unread, mut is_any_current) = (Vec::new(), Vec::new(), false);
+    for ((scope, builder), states) in builders.iter().zip(states.chunks_exact(states.len() / builders.len())) {
+        let Some(snapshots) = states.iter().map(|state| state.objects.clone()).collect::<Option<Vec<Snapshot>>>() else {
             unread.extend(poll::unread("__meta_kubernetes_namespace", scope.as_deref().unwrap_or_default()));
+            continue;
+        };
+        is_any_current |= states.iter().all(|state| state.error.is_none());
+        let mut builder = Arc::clone(builder).lock_owned().await;
+        if builder.is_built_from(&snapshots) {
+            groups.extend_from_slice(&builder.groups);
+        } else {
+            groups.extend(base::task::blocking(move || builder.update(&snapshots)).await.map_err(KubernetesError::client)?);
         }
     }
-    let list = is_any_current.then(|| Ok([builder.update(&snapshots), unread].concat()));
-    list.into_iter().chain(states.iter().find_map(|state| state.error.clone()).map(Err)).collect()
+    groups.extend(unread);
+    Ok(is_any_current.then_some(groups))
 }
 
 fn kind_of(role: Role) -> Kind {
@@ -75,12 +80,26 @@ fn kind_of(role: Role) -> Kind {
     }
 }
 
+/// What decides the groups of one namespace. Jobs that agree in it share their [`Builder`], and so the labels of all targets.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(super) struct BuilderKey {
+    api: KubernetesApi,
+    queries: Vec<Query>,
+    attach: Attach,
+    is_tenant: bool,
+}
+
+pub(super) type SharedBuilder = Arc<Mutex<Builder>>;
+
 /// Makes one group from each object of a role, and keeps it until an object that it was made from changes.
 pub(super) struct Builder {
     /// The resources that are needed. The first is that of the role.
     pub(super) kinds: Vec<Kind>,
     attach: Attach,
     built: HashMap<String, Built>,
+    /// The input and the result of the last update.
+    snapshots: Vec<Snapshot>,
+    groups: Vec<Arc<TargetGroup>>,
 }
 
 struct Built {
@@ -110,29 +129,33 @@ impl Builder {
             (Kind::ReplicaSet, has_pods && attach.deployment),
             (Kind::Job, has_pods && attach.cronjob),
         ];
-        Self { kinds: kinds.into_iter().filter(|(_, is_needed)| *is_needed).map(|(kind, _)| kind).collect(), attach, built: HashMap::new() }
+        let kinds = kinds.into_iter().filter(|(_, is_needed)| *is_needed).map(|(kind, _)| kind).collect();
+        Self { kinds, attach, built: HashMap::new(), snapshots: Vec::new(), groups: Vec::new() }
     }
 
-    /// Returns the groups that have targets, ordered by namespace and name. `snapshots` has one of each kind for each namespace.
+    fn is_built_from(&self, snapshots: &[Snapshot]) -> bool {
+        self.snapshots.iter().map(Arc::as_ptr).eq(snapshots.iter().map(Arc::as_ptr))
+    }
+
+    /// Returns the groups that have targets, ordered by namespace and name. `snapshots` has one of each kind.
     ///
     /// An unchanged group costs one lookup for each object that it was made from.
     pub(super) fn update(&mut self, snapshots: &[Snapshot]) -> Vec<Arc<TargetGroup>> {
         let capacity = self.built.len();
         let mut previous = std::mem::replace(&mut self.built, HashMap::with_capacity(capacity));
-        let mut groups = Vec::new();
-        for scope in snapshots.chunks_exact(self.kinds.len()) {
-            for (key, object) in scope[0].iter() {
-                let (key, built) = match previous.remove_entry(key) {
-                    Some((key, built)) if built.is_current(object, scope) => (key, built),
-                    old => (key.clone(), self.build(object, scope, old.map(|(_, built)| built.group))),
-                };
-                if !built.group.targets.is_empty() {
-                    groups.push(Arc::clone(&built.group));
-                }
-                self.built.insert(key, built);
+        self.groups.clear();
+        for (key, object) in snapshots[0].iter() {
+            let (key, built) = match previous.remove_entry(key) {
+                Some((key, built)) if built.is_current(object, snapshots) => (key, built),
+                old => (key.clone(), self.build(object, snapshots, old.map(|(_, built)| built.group))),
+            };
+            if !built.group.targets.is_empty() {
+                self.groups.push(Arc::clone(&built.group));
             }
+            self.built.insert(key, built);
         }
-        groups
+        self.snapshots = snapshots.to_vec();
+        self.groups.clone()
     }
 
     fn build(&self, object: &Arc<Object>, scope: &[Snapshot], old: Option<Arc<TargetGroup>>) -> Built {

@@ -1,7 +1,8 @@
-//! Shares watches between jobs, limits those of tenants, and combines several watches into one stream.
+//! Shares watches and their groups between jobs, limits those of tenants, and combines several watches into one stream.
 
 use super::KubernetesError;
 use super::connection::Connection;
+use super::groups::{Builder, BuilderKey, SharedBuilder};
 use super::watch::{Limit, Query, State, Watch};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt, future};
@@ -37,6 +38,7 @@ struct Running {
     connections: HashMap<KubernetesApi, Weak<Connection>>,
     /// The flag says whether the watch counts against the limits for tenants.
     watches: HashMap<(KubernetesApi, Query, bool), Weak<Watch>>,
+    builders: HashMap<BuilderKey, Weak<tokio::sync::Mutex<Builder>>>,
 }
 
 impl Default for Watches {
@@ -61,6 +63,17 @@ impl Watches {
             let connection = Arc::new(Connection::new(api.clone()));
             connections.insert(api.clone(), Arc::downgrade(&connection));
             connection
+        })
+    }
+
+    /// Returns the builder that other jobs have for `key`, or else `new`.
+    pub(super) fn share_builder(&self, key: BuilderKey, new: Builder) -> SharedBuilder {
+        let builders = &mut self.running.lock().builders;
+        builders.retain(|_, builder| builder.strong_count() > 0);
+        builders.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let builder = Arc::new(tokio::sync::Mutex::new(new));
+            builders.insert(key, Arc::downgrade(&builder));
+            builder
         })
     }
 

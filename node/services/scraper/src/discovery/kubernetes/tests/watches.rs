@@ -41,6 +41,22 @@ async fn a_list_is_yielded_only_after_its_last_page() {
 }
 
 #[tokio::test]
+async fn jobs_that_watch_the_same_namespace_share_the_labels_of_its_targets_also_after_a_change() {
+    let (server, watches) = (with_pods(2).await, Watches::default());
+    let follow = |namespaces: &[&str]| {
+        let namespaces = namespaces.iter().map(|name| (*name).to_owned()).collect();
+        groups::follow(&watches, Kubernetes { namespaces, ..config(server.api(), Role::Pod) }, false)
+    };
+    let (mut one, mut other) = (follow(&["a"]), follow(&["a", "b"]));
+    for pods in [2, 3] {
+        let (of_one, of_other) = (next_list(&mut one).await, next_list(&mut other).await);
+        assert_eq!(of_one.len(), pods);
+        assert!(of_one.iter().map(Arc::as_ptr).eq(of_other.iter().map(Arc::as_ptr)));
+        server.put("pods", pod("a", "p3", "10.0.0.3"));
+    }
+}
+
+#[tokio::test]
 async fn a_list_waits_for_every_watch_that_it_needs() {
     let server = with_pods(0).await;
     server.cluster.send_modify(|cluster| cluster.held = Some(("services", 0)));
