@@ -374,6 +374,7 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
     tasks.spawn("health monitor", api::admin::health::run(Arc::clone(node)));
     tasks.spawn("agreement", api::admin::health::compare_with_cluster(Arc::clone(node)));
     tasks.spawn("audit log", access::recorder::run(Arc::clone(node)));
+    tasks.spawn("expired tokens", access::expired_tokens::run(Arc::clone(node)));
     tasks.spawn("identity sync", access::freshness::run(Arc::clone(node)));
     tasks.spawn("addresses of workspaces", access::addresses::run(Arc::clone(node)));
     tasks.spawn("issuers", access::issuers::run(Arc::clone(node)));

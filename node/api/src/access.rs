@@ -15,6 +15,7 @@
 //! | `first_write` | writes that create their workspace |
 //! | `retry` | which refused writes get 503 |
 //! | [`admin`] | users, groups, roles, policies, keys and tokens over HTTP |
+//! | [`expired_tokens`] | removes the tokens that have expired |
 //! | [`trail`], [`recorder`] | what the audit log is told of a request, and how it gets there |
 //! | [`change`], `target`, `journal` | a change between the two writes of its record, what the record names, and its copy on disk |
 //! | `sign_in` | sessions of the web UI, and single sign-on |
@@ -30,6 +31,7 @@ mod classify;
 pub(crate) mod condition;
 pub(crate) mod decide;
 mod dry_run;
+pub mod expired_tokens;
 pub(crate) mod first_write;
 pub mod freshness;
 pub mod gate;

@@ -37,6 +37,26 @@ async fn query(node: Node<'_>, who: &'static str) -> u16 {
 }
 
 #[test]
+fn an_expired_token_is_removed_once_its_senders_no_longer_get_503_and_frees_its_place() {
+    scenario::run(async |cluster| {
+        let [node] = cluster.start(&[&FLAGS[..], &["--self-metrics.interval=0"]].concat()).await;
+        let lasting = user(node, "ci").await;
+        access(node, "create-token", json!({"user": "ci", "expires_s": 86_400})).await;
+        let short = json!({"user": "ci", "expires_s": 60});
+        for _ in 2..50 {
+            access(node, "create-token", short.clone()).await;
+        }
+        node.send_as(ROOT, "POST", "/access/create-token", &short.to_string()).await.assert_status(400);
+        let tokens = async || node.send_as(ROOT, "GET", "/access", "").await.json()["data"]["tokens"].as_object().unwrap().len();
+        cluster.sleep(Duration::from_secs(15 * 60 + 50)).await;
+        assert_eq!(tokens().await, 50);
+        cluster.eventually("the expired tokens are gone", Duration::from_secs(300), async || (tokens().await == 2).then_some(())).await;
+        access(node, "create-token", short).await;
+        assert_eq!(query(node, lasting).await, 200);
+    });
+}
+
+#[test]
 fn a_node_that_is_cut_off_serves_only_root_after_the_limit() {
     scenario::run(async |cluster| {
         let [one, _, three] = cluster.start(&FLAGS).await;
