@@ -73,12 +73,12 @@ fn c9_a_larger_histogram_rolls_out_beside_an_explosion_whose_refusal_ends_with_i
         assert!(message.contains(r#"grew most is "requests_0", by its label "request_id", in the job "api""#), "{message}");
         node.restart().await;
         // Together, the new pods need more than the reserve, so the old ones must be evicted.
-        for replaced in [4, 4, 4, 4, 4, 8] {
+        for (round, replaced) in [4, 4, 4, 4, 4, 8].into_iter().enumerate() {
             scrape(node, replaced..replaced + 12).await;
             keep_alive(node, accepted).await;
-            write(node, "default", &[10_000, 10_100, 10_200].map(|first| requests(first, 1, cluster.now_ms())).concat())
-                .await
-                .assert_status(400);
+            // Like a real counter, it repeats its series and adds new ones.
+            let further = (0..round + 3).flat_map(|batch| requests(10_000 + batch * BATCH, 1, cluster.now_ms()));
+            write(node, "default", &further.collect::<Vec<_>>()).await.assert_status(400);
             cluster.sleep(SCRAPE_INTERVAL).await;
         }
         assert_eq!(value(node, "default", r#"count(latency_bucket{instance="pod-19"})"#, cluster.now_ms()).await, BUCKETS as f64);
@@ -92,6 +92,28 @@ fn c9_a_larger_histogram_rolls_out_beside_an_explosion_whose_refusal_ends_with_i
         }
         write(node, "default", &requests(10_000, 1, cluster.now_ms())).await.assert_status(204);
         assert_eq!(refusal(node).await, None);
+    });
+}
+
+#[test]
+fn c9_a_large_new_job_that_fits_is_whole_after_three_scrapes() {
+    scenario::run(async |cluster| {
+        let node = start_one(cluster, &[SMALL]).await;
+        scrape(node, 0..16).await;
+        cluster.sleep(SCRAPE_INTERVAL).await;
+        let (accepted, _) = explode(node, 0, 25).await;
+        let (end, mut statuses) = (accepted + 10 * BATCH, Vec::new());
+        for round in 0..3 {
+            statuses.clear();
+            // `explode` has sent the start of the first scrape.
+            for first in (if round == 0 { accepted + BATCH } else { 0 }..end).step_by(BATCH) {
+                statuses.push(write(node, "default", &requests(first, 25, cluster.now_ms())).await.status);
+            }
+            scrape(node, 0..16).await;
+            cluster.sleep(SCRAPE_INTERVAL).await;
+        }
+        assert!(statuses.iter().all(|status| *status == 204), "{statuses:?}");
+        assert_eq!(value(node, "default", r#"count({job="api"})"#, cluster.now_ms()).await, end as f64);
     });
 }
 

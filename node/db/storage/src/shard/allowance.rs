@@ -9,6 +9,7 @@
 mod grants;
 #[cfg(test)]
 mod tests;
+mod waiting;
 
 use super::growth::{Culprit, Findings, GrowthWatch, SeriesName};
 use grants::{Access, Decision, Grants};
@@ -21,6 +22,7 @@ use tokio::time::Instant;
 use tsdb::resolve::{Admission, NewRow, NewSeries, Rejection};
 use tsdb::shard::{SeriesMemory, Shard};
 use tsdb::verdict::MemoryCause;
+use waiting::WaitingSeries;
 
 /// The overdraft of a workspace is one in this many of the bytes of its labels.
 pub const OVERDRAFT_FRACTION: u64 = 16;
@@ -105,7 +107,7 @@ impl NewPart<'_> {
 /// The order in which new series are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
-    /// Refused when only the reserve is left.
+    /// Refused when only the reserve is left, unless [`waiting`] finds that they all fit.
     Exploding,
     /// Refused at the fair share.
     Growing,
@@ -138,6 +140,7 @@ pub struct Allowance {
     grants: Mutex<Grants>,
     /// `None` while memory is not tight.
     watch: Mutex<Option<GrowthWatch>>,
+    waiting: Mutex<WaitingSeries>,
     /// Oldest first.
     refusals: Mutex<Vec<(Instant, SeriesRefusal)>>,
     /// Since when every question has found no room for imports.
@@ -150,8 +153,10 @@ impl Allowance {
         self.grants.lock().set_local(measured);
         if !self.is_tight() {
             *self.watch.lock() = None;
+            *self.waiting.lock() = WaitingSeries::default();
             self.refusals.lock().clear();
         }
+        self.waiting.lock().expire();
     }
 
     /// The room that this node measured last.
@@ -230,11 +235,40 @@ impl Allowance {
         self.take_census(shard, now_ms);
         let findings = self.findings();
         let ranks: Vec<Rank> = part.rows.iter().map(|row| Rank::of(SeriesName::of(row, part.is_rule_output), &findings)).collect();
-        // Drops the lowest rank until the rest fits.
+        let series_max = self.room_in_series(shard);
+        let admission = self.admit_by_rank(part, &self.with_due_series(part, &ranks, series_max), &findings, has_pool_room);
+        let mut waiting = self.waiting.lock();
+        for (row, _) in part.rows.iter().zip(ranks).filter(|(_, rank)| *rank == Rank::Exploding) {
+            match &admission {
+                Admission::Defer => break,
+                Admission::Reject(rejection) if !rejection.spared.contains(&row.fp128) => waiting.refuse(row.fp128, series_max),
+                Admission::Admit | Admission::Reject(_) => waiting.admit(row.fp128),
+            }
+        }
+        admission
+    }
+
+    /// Returns how many more series fit into the fair share. They count with the size of those in the head, because estimates are too high.
+    fn room_in_series(&self, shard: &Shard) -> u64 {
+        let series_in_head = shard.series_in_head();
+        let mut grants = self.grants.lock();
+        let series_bytes = grants.measured.used.bytes() / series_in_head.max(1);
+        grants.room().bytes / series_bytes.max(1)
+    }
+
+    /// Returns the ranks by which the exploding series that are due may use the reserve.
+    fn with_due_series(&self, part: NewPart<'_>, ranks: &[Rank], series_max: u64) -> Vec<Rank> {
+        let waiting = self.waiting.lock();
+        let rank_of = |row: &NewRow<'_>, rank: Rank| if waiting.is_due(row.fp128, series_max) { rank.max(Rank::Growing) } else { rank };
+        part.rows.iter().zip(ranks).map(|(row, rank)| rank_of(row, *rank)).collect()
+    }
+
+    /// Drops the lowest rank until the rest fits.
+    fn admit_by_rank(&self, part: NewPart<'_>, ranks: &[Rank], findings: &Findings, has_pool_room: bool) -> Admission {
         let mut spared = HashSet::new();
-        for (step, lowest) in BTreeSet::from_iter(&ranks).into_iter().enumerate() {
-            let kept = part.rows.iter().zip(&ranks).filter(|(_, rank)| *rank >= lowest).map(|(row, _)| row);
-            match self.decide(NewSeries::of(kept.clone(), part.new.continuing), *lowest, &findings, has_pool_room) {
+        for (step, lowest) in BTreeSet::from_iter(ranks).into_iter().enumerate() {
+            let kept = part.rows.iter().zip(ranks).filter(|(_, rank)| *rank >= lowest).map(|(row, _)| row);
+            match self.decide(NewSeries::of(kept.clone(), part.new.continuing), *lowest, findings, has_pool_room) {
                 Decision::Reject => continue,
                 Decision::Defer if part.is_alert_flood() => continue,
                 Decision::Defer => return Admission::Defer,
@@ -243,7 +277,7 @@ impl Allowance {
             }
             break;
         }
-        Admission::Reject(self.reject(part, spared, &findings))
+        Admission::Reject(self.reject(part, spared, findings))
     }
 
     fn decide(&self, new: NewSeries, rank: Rank, findings: &Findings, has_pool_room: bool) -> Decision {

@@ -108,6 +108,44 @@ fn as_the_room_shrinks_the_explosion_is_refused_first_and_vital_series_last() {
     assert_eq!(leader.allowance.refusals(), []);
 }
 
+#[tokio::test(start_paused = true)]
+async fn c9_series_that_keep_coming_are_whole_with_their_third_scrape_exactly_if_they_all_fit() {
+    // The room is a quarter of what 5,500 series take, and less than the reserve. About 800 new ones fit, because each has its own ID.
+    let cases =
+        [(100, 0, 0, true), (700, 0, 0, true), (500, 5, 5, true), (1500, 0, 0, false), (100, 100, 100, false), (100, 0, 100, false)];
+    for (asked, ended, added, is_stored) in cases {
+        let mut leader = Leader::after_explosion(1);
+        let used_bytes = leader.shard.series_memory().bytes();
+        for round in 0..4 {
+            let offered = series("requests_0", "api", 10_000 + round * ended..10_000 + asked + round * added);
+            let mut refused = 0;
+            for part in offered.chunks(5) {
+                let bytes = (used_bytes + used_bytes / 4).saturating_sub(leader.shard.series_memory().bytes());
+                refused += leader.refused(Room { bytes, ..Room::default() }, part, false).0.len();
+            }
+            leader.now_ms += 15_000;
+            let expected = if is_stored && round >= 2 { 2 * added as usize } else { offered.len() };
+            assert_eq!(
+                refused,
+                expected,
+                "{asked} series, -{ended} +{added}, in scrape {round}, after {} series",
+                leader.shard.series_in_head()
+            );
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_explosion_that_has_ended_does_not_keep_steady_series_waiting() {
+    let mut leader = Leader::after_explosion(1);
+    let room = Room { bytes: leader.shard.series_memory().bytes() / 4, ..Room::default() };
+    leader.refused(room, &series("requests_0", "api", 20_000..25_000), false);
+    let steady = series("requests_0", "api", 10_000..10_010);
+    assert_eq!([(); 3].map(|()| leader.refused(room, &steady, false).0.len()), [10; 3]);
+    tokio::time::advance(3 * REPORTED_FOR).await;
+    assert_eq!([(); 3].map(|()| leader.refused(room, &steady, false).0.len()), [10, 10, 0]);
+}
+
 #[test]
 fn an_exploding_job_keeps_its_up_and_the_output_of_its_rules() {
     let mut leader = Leader::after_explosion(25);
