@@ -5,6 +5,7 @@
 //! ```
 
 use crate::error::Corruption;
+use crate::store::Day;
 use crate::wire::{Reader, put_bytes, put_zigzag};
 use model::Timestamp;
 use std::collections::BTreeMap;
@@ -121,7 +122,7 @@ pub struct Known {
     pub help: Box<str>,
     /// Unit.
     pub unit: Box<str>,
-    /// Entry time of the last change: of two shards that know the family, the later counts.
+    /// Entry time of the last change or renewal: of two shards that know the family, the later counts.
     pub since_ms: Timestamp,
 }
 
@@ -130,6 +131,8 @@ pub struct Known {
 pub(crate) struct Families {
     by_name: BTreeMap<Box<str>, Known>,
     bytes: u64,
+    /// When version 7 of the write rules began. Families were not renewed before, so all count as sent then.
+    pub(crate) aging_since_ms: Option<Timestamp>,
 }
 
 fn bytes_of(family: &str, help: &str, unit: &str) -> u64 {
@@ -137,11 +140,20 @@ fn bytes_of(family: &str, help: &str, unit: &str) -> u64 {
 }
 
 impl Families {
-    /// Whether writing `metadata` would change nothing.
-    pub(crate) fn has(&self, metadata: &FamilyMetadata<'_>) -> bool {
+    /// Whether writing `metadata` at `time_ms` would change nothing.
+    pub(crate) fn has(&self, metadata: &FamilyMetadata<'_>, time_ms: Timestamp) -> bool {
         let FamilyMetadata { family, kind, help, unit } = metadata;
         let is_same = |known: &Known| known.kind == *kind && *known.help == **help && *known.unit == **unit;
-        self.by_name.get(*family).is_some_and(is_same)
+        let is_fresh = |known: &Known| self.aging_since_ms.is_none() || Day::of(known.since_ms) >= Day::of(time_ms);
+        self.by_name.get(*family).is_some_and(|known| is_same(known) && is_fresh(known))
+    }
+
+    /// Drops the families that were last sent before `before_ms`, the start of a day.
+    pub(crate) fn expire(&mut self, before_ms: Timestamp) {
+        if self.aging_since_ms.is_some_and(|since_ms| since_ms < before_ms) {
+            self.by_name.retain(|_, known| known.since_ms >= before_ms);
+            self.bytes = self.iter().map(|(family, known)| bytes_of(family, &known.help, &known.unit)).sum();
+        }
     }
 
     /// Takes over what was written at `time_ms`; tells whether the family is kept.
@@ -161,9 +173,9 @@ impl Families {
         self.bytes
     }
 
-    /// Keeps of `metadata` what would change a family and fits into `bytes_max`. Returns how many do not fit.
-    pub(crate) fn retain_admitted(&self, metadata: &mut Vec<FamilyMetadata<'_>>, bytes_max: u64) -> usize {
-        metadata.retain(|family| !self.has(family));
+    /// Keeps of `metadata` what would change or renew a family at `time_ms`, and fits into `bytes_max`. Returns how many do not fit.
+    pub(crate) fn retain_admitted(&self, metadata: &mut Vec<FamilyMetadata<'_>>, time_ms: Timestamp, bytes_max: u64) -> usize {
+        metadata.retain(|family| !self.has(family, time_ms));
         let changed = metadata.len();
         let mut free_bytes = bytes_max.saturating_sub(self.bytes);
         metadata.retain(|new| {
@@ -177,6 +189,7 @@ impl Families {
     /// Dates changes from after `now_ms` back to it, so that later changes on other shards count as newer.
     pub(crate) fn step_back(&mut self, now_ms: Timestamp) {
         self.by_name.values_mut().for_each(|known| known.since_ms = known.since_ms.min(now_ms));
+        self.aging_since_ms = self.aging_since_ms.min(Some(now_ms));
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &Known)> {
@@ -219,9 +232,9 @@ mod tests {
         assert!(FamilyMetadata { family: &long, ..first }.bounded().is_none());
 
         let mut families = Families::default();
-        assert!(!families.has(&first) && families.put(&first, 5) && families.has(&first));
+        assert!(!families.has(&first, 5) && families.put(&first, 5) && families.has(&first, 5));
         let second = FamilyMetadata { help: "whether it answers", ..first };
-        assert!(!families.has(&second) && families.put(&second, 6) && families.has(&second) && !families.has(&first));
+        assert!(!families.has(&second, 6) && families.put(&second, 6) && families.has(&second, 6) && !families.has(&first, 6));
 
         let mut bytes = Vec::new();
         families.write(|record| bytes.extend_from_slice(record));
@@ -239,11 +252,11 @@ mod tests {
         let names: Vec<String> = (0..100).map(|number| number.to_string()).collect();
         let mut offered = names.iter().map(|family| FamilyMetadata { family, kind: MetricKind::Gauge, help: &help, unit: "" }).collect();
         let mut families = Families::default();
-        assert_eq!(families.retain_admitted(&mut offered, 12_000), 90);
+        assert_eq!(families.retain_admitted(&mut offered, 1, 12_000), 90);
         assert!(offered.iter().all(|family| families.put(family, 1)));
         let retyped = FamilyMetadata { kind: MetricKind::Counter, ..offered[0] };
         let mut offered = vec![offered[1], retyped, FamilyMetadata { family: "new", ..retyped }];
-        assert_eq!((families.retain_admitted(&mut offered, 0), offered), (1, vec![retyped]));
+        assert_eq!((families.retain_admitted(&mut offered, 1, 0), offered), (1, vec![retyped]));
         let before = families.bytes();
         families.put(&FamilyMetadata { help: "", ..retyped }, 2);
         assert_eq!(before - families.bytes(), 1000);
@@ -256,7 +269,7 @@ mod tests {
             assert!(families.put(&FamilyMetadata { family: &n.to_string(), kind: MetricKind::Gauge, help: "", unit: "" }, 1));
         }
         let new = FamilyMetadata { family: "new", kind: MetricKind::Gauge, help: "", unit: "" };
-        assert!(!families.put(&new, 2) && !families.has(&new));
+        assert!(!families.put(&new, 2) && !families.has(&new, 2));
         assert!(families.put(&FamilyMetadata { family: "7", ..new }, 2), "a known family is still updated");
     }
 }

@@ -148,7 +148,7 @@ impl EntryBuilder {
         self.predicted = resolver.predicted;
         metadata.iter().for_each(|family| resolver.hash.metadata(family));
         // What the shard knows already is not said again.
-        shard.retain_new_metadata(&mut metadata);
+        shard.retain_new_metadata(&mut metadata, self.time_ms);
         let key = PartKey { batch_id, hash: standby.as_ref().map_or(resolver.hash.finish(), |standby| standby.hash), generation };
         let left_out = standby.as_ref().map(|standby| standby.left_out);
         let content = PartContent { left_out, is_backlog, created: &resolver.created, columns: &self.columns, metadata: &metadata };

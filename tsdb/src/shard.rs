@@ -284,10 +284,10 @@ impl Shard {
     }
 
     /// Keeps of `metadata` what would change what the shard knows, while it fits. Only the leader calls this.
-    pub(crate) fn retain_new_metadata(&self, metadata: &mut Vec<crate::metadata::FamilyMetadata<'_>>) {
+    pub(crate) fn retain_new_metadata(&self, metadata: &mut Vec<crate::metadata::FamilyMetadata<'_>>, time_ms: Timestamp) {
         if !metadata.is_empty() {
             let bytes_max = self.config.metadata_bytes_max.min(self.leader.metadata_bytes_max.load(Ordering::Relaxed));
-            let dropped = self.told.known_families().retain_admitted(metadata, bytes_max);
+            let dropped = self.told.known_families().retain_admitted(metadata, time_ms, bytes_max);
             (0..dropped).for_each(|_| crate::metrics::count_metadata_dropped());
         }
     }

@@ -220,6 +220,9 @@ impl Replicated {
         if self.rules_version < RulesVersion::V5 && version >= RulesVersion::V5 {
             self.elections.begin_coverage();
         }
+        if self.rules_version < RulesVersion::V7 && version >= RulesVersion::V7 {
+            Arc::make_mut(&mut self.families).aging_since_ms = Some(self.time_ms);
+        }
         self.set_rules(version, self.ha_failover_timeout_ms);
         if let Some((first_ms, last_ms)) = unversioned {
             self.version_days(first_ms, last_ms, index);

@@ -47,14 +47,19 @@ pub enum RulesVersion {
     /// - A current standby replaces an elected replica that stays far behind.
     /// - A deposed replica fills the time before the first sample of its successor, in each series.
     V6 = 6,
+    /// Written from feature level 13 on. It differs from [`Self::V6`] as follows:
+    ///
+    /// - One more HA cluster can have an election for each active series, and `EvictIdle` ends those that have been silent for a week.
+    /// - The first metadata of a family on each day renews it, and it is dropped with that day.
+    V7 = 7,
 }
 
 impl RulesVersion {
     /// The newest version that this binary knows.
-    pub const NEWEST: Self = Self::V6;
+    pub const NEWEST: Self = Self::V7;
 
     pub(crate) fn from_number(number: u8) -> Option<Self> {
-        [Self::V1, Self::V2, Self::V3, Self::V4, Self::V5, Self::V6].into_iter().find(|version| *version as u8 == number)
+        [Self::V1, Self::V2, Self::V3, Self::V4, Self::V5, Self::V6, Self::V7].into_iter().find(|version| *version as u8 == number)
     }
 
     pub(super) fn read(r: &mut Reader<'_>) -> Result<Self, EntryError> {

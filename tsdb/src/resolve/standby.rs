@@ -101,7 +101,7 @@ impl<'a> StandbyPart<'a> {
             }
         }
         let mut metadata = rows.into_metadata();
-        shard.retain_new_metadata(&mut metadata);
+        shard.retain_new_metadata(&mut metadata, shard.time_ms());
         Ok(Some(Self { kept, left_out, metadata, hash: xxhash_rust::xxh3::xxh3_64(buffer), range }))
     }
 }

@@ -247,6 +247,7 @@ impl Shard {
                 *self.slices.lock() = SliceCache::default();
                 self.release_listed();
                 self.count_active(replicated);
+                self.end_silent_elections(replicated);
                 let before_ms = replicated.ended_before_ms();
                 self.evict(replicated, |_, latest_ms| latest_ms < before_ms, Head::retire);
                 self.removals.last_evict_ms.store(replicated.time_ms, Ordering::SeqCst);

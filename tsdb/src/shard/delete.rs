@@ -107,6 +107,7 @@ impl Shard {
         state.dropped_before_ms = before_ms;
         state.day_versions.drop_before(day);
         Arc::make_mut(&mut state.import_sources).drop_before(before_ms);
+        Arc::make_mut(&mut state.families).expire(before_ms);
         state.cold.drop_before(day, state.time_ms);
         self.journal.imports.lock().drop_days_before(day);
         state.tombstones.retain(|tombstone| tombstone.last_ms >= before_ms);

@@ -8,6 +8,9 @@ use crate::metrics;
 use crate::state::{Heard, Replicated};
 use model::Timestamp;
 
+/// How long the election of a silent cluster is kept. Its replicas need it to join their backlogs when they return.
+const ELECTION_KEPT_MS: i64 = 7 * 86_400_000;
+
 impl Shard {
     /// Whether the leader must propose [`tick`](crate::entry::tick), so that the time up to `now_ms` counts as the silence of an HA replica.
     #[must_use]
@@ -30,6 +33,7 @@ impl Shard {
         let now_ms = state.time_ms;
         let rival = elected(state, twin.cluster).filter(|elected| *elected != HaReplica::id(twin.replica, state.map.placement_key));
         let newest_ms = if rival.is_some() && part.left_out.is_none() { newest_in(part, state.accepted_until_ms())? } else { None };
+        allow_clusters(state);
         let mut heard = state.elections.hear(now_ms, twin);
         let overtakes = |newest_ms| state.elections.times(twin.cluster).is_some_and(|times| times.is_overtaken(now_ms, newest_ms));
         if heard == Heard::PassedOver && newest_ms.is_some_and(overtakes) {
@@ -46,10 +50,19 @@ impl Shard {
         Ok(heard != Heard::PassedOver)
     }
 
+    /// Ends the elections of the clusters that have been silent for [`ELECTION_KEPT_MS`].
+    pub(super) fn end_silent_elections(&self, state: &mut Replicated) {
+        if state.rules_version >= RulesVersion::V7 {
+            state.elections.end_silent(state.time_ms, state.time_ms.saturating_sub(ELECTION_KEPT_MS));
+            self.told.all_elections(state);
+        }
+    }
+
     pub(super) fn inherit_elections(&self, state: &mut Replicated, entry: InheritElections<'_>) {
         let InheritElections { time_ms, cluster, elections } = entry;
         let now_ms = time_ms.max(state.time_ms);
         let before = elected(state, cluster);
+        allow_clusters(state);
         elections.into_iter().for_each(|election| state.elections.inherit(now_ms, cluster, election));
         if elected(state, cluster) != before {
             let began_ms = state.elections.times(cluster).and_then(|times| times.began_ms);
@@ -58,6 +71,14 @@ impl Shard {
             }
         }
         self.told.elections(state, cluster);
+    }
+}
+
+/// Each cluster has series of its own, so the memory for series bounds their number. Senders that store nothing get no further room.
+fn allow_clusters(state: &mut Replicated) {
+    if state.rules_version >= RulesVersion::V7 {
+        let series = state.meter.as_ref().map_or(state.next_sid.into(), |meter| meter.active.series);
+        state.elections.allow_more(series as usize);
     }
 }
 
@@ -71,7 +92,7 @@ fn hand_over(state: &mut Replicated, cluster: &str, deposed: Option<u64>, until_
     state.elections.begin_tenure(cluster, until_ms);
     // The samples that the deposed replica has appended are all before this time.
     let began_ms = state.elections.times(cluster).and_then(|times| times.began_ms);
-    state.handovers.open(cluster, deposed, began_ms.unwrap_or(until_ms));
+    state.handovers.open(cluster, deposed, began_ms.unwrap_or(until_ms), state.elections.count());
 }
 
 /// The newest sample of a part that is not after `until_ms`.

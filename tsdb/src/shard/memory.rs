@@ -13,7 +13,7 @@ const CHECKPOINT_FRACTION: u64 = 16;
 /// Bytes of a head that no checkpoint frees.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SeriesMemory {
-    /// Slots, labels and the index. These grow only with new series.
+    /// Slots, labels, the index and HA elections. These grow only with new series and senders.
     pub label_bytes: u64,
     /// Open chunks, out-of-order samples, and the lists of late samples that wait to be forwarded.
     pub sample_bytes: u64,
@@ -33,7 +33,8 @@ impl Shard {
     pub fn series_memory(&self) -> SeriesMemory {
         let (all, samples, sealed) = self.with_head(|head| (head.bytes(), head.sample_bytes, head.sealed_bytes));
         let unsent = self.told.forwarding_bytes.load(Ordering::Acquire);
-        SeriesMemory { label_bytes: all - samples + self.index.read().bytes(), sample_bytes: samples - sealed + unsent }
+        let elections = self.told.election_bytes();
+        SeriesMemory { label_bytes: all - samples + self.index.read().bytes() + elections, sample_bytes: samples - sealed + unsent }
     }
 
     /// Estimates the distinct series that this replica, as the leader, has refused for lack of memory in the last minutes.

@@ -26,6 +26,7 @@ mod large;
 mod late;
 mod life;
 mod memory;
+mod metadata;
 mod packed;
 mod records;
 mod returning;

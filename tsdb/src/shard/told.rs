@@ -37,7 +37,7 @@ pub(super) struct Told {
     rules: RwLock<Rules>,
     /// Held for a copy of the pointer at most.
     families: RwLock<Arc<Families>>,
-    /// Held for a look-up or a change of one cluster; for a copy of all only after an election.
+    /// Held for a look-up or a change of one cluster; for a copy of all only after an eviction or an outage.
     elections: RwLock<Elections>,
     /// Held for a copy of the pointer at most.
     kept: RwLock<Arc<KeptSeries>>,
@@ -117,6 +117,10 @@ impl Told {
     /// Takes over all elections, after an entry that may have followed an outage.
     pub(super) fn all_elections(&self, state: &Replicated) {
         self.elections.write().clone_from(&state.elections);
+    }
+
+    pub(super) fn election_bytes(&self) -> u64 {
+        self.elections.read().bytes()
     }
 
     pub(super) fn wants_tick(&self, now_ms: Timestamp) -> bool {

@@ -252,7 +252,7 @@ impl<'a> Writer<'a> {
 
     /// Takes over what a part says about metric families.
     fn metadata(&self, state: &mut Replicated, metadata: &[FamilyMetadata<'_>]) {
-        if metadata.iter().all(|family| state.families.has(family)) {
+        if metadata.iter().all(|family| state.families.has(family, state.time_ms)) {
             return;
         }
         let families = Arc::make_mut(&mut state.families);

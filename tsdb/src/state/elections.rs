@@ -24,14 +24,25 @@ pub(crate) const SILENT_MS: i64 = 30_000;
 pub(crate) const SCRAPE_DELAY_MS: i64 = 15_000;
 /// The scrape interval assumed until one is measured: Prometheus's default.
 const ASSUMED_INTERVAL_MS: u32 = 60_000;
-/// Clusters of which a sender can be followed at a time: as many as Amazon's service allows a workspace.
+/// The most clusters with an election, besides those of [`Elections::allow_more`].
 pub(crate) const CLUSTERS_MAX: usize = 500;
+/// The memory of an election without its names. A shard has two copies of it.
+const ELECTION_BYTES: u64 = 240;
 
 /// The senders that are followed, by what they have in common with those that are not.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Elections {
     clusters: BTreeMap<Box<str>, Followed>,
     failover: Failover,
+    /// Not stored, because it is set before each use.
+    more_clusters: usize,
+}
+
+#[cfg(test)]
+impl PartialEq for Elections {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.clusters, self.failover) == (&other.clusters, other.failover)
+    }
 }
 
 /// How long the elected replica of a cluster must be silent before another one is elected.
@@ -168,10 +179,34 @@ impl Elections {
 
     /// Returns whether another cluster fits, if necessary after removing those whose replica is silent.
     fn make_room(&mut self, now_ms: Timestamp) -> bool {
-        if self.clusters.len() >= CLUSTERS_MAX {
-            self.clusters.retain(|_, followed| !followed.is_silent(now_ms, self.failover));
+        if !self.has_room() {
+            self.end_silent(now_ms, Timestamp::MAX);
         }
-        self.clusters.len() < CLUSTERS_MAX
+        self.has_room()
+    }
+
+    fn has_room(&self) -> bool {
+        self.clusters.len() < CLUSTERS_MAX + self.more_clusters
+    }
+
+    /// Raises the bound on clusters by this many.
+    pub(crate) fn allow_more(&mut self, clusters: usize) {
+        self.more_clusters = clusters;
+    }
+
+    /// Ends the elections whose replica is silent, and was last heard before `before_ms`.
+    pub(crate) fn end_silent(&mut self, now_ms: Timestamp, before_ms: Timestamp) {
+        self.clusters.retain(|_, followed| followed.heard_ms >= before_ms || !followed.is_silent(now_ms, self.failover));
+    }
+
+    /// The number of clusters with an election.
+    pub(crate) fn count(&self) -> usize {
+        self.clusters.len()
+    }
+
+    /// Estimates the memory that the elections take in a shard.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.clusters.iter().map(|(cluster, followed)| 2 * (ELECTION_BYTES + (cluster.len() + followed.replica.len()) as u64)).sum()
     }
 
     pub(crate) fn elected_replica(&self, cluster: &str) -> Option<&str> {
@@ -245,6 +280,8 @@ impl Elections {
 
     /// Makes this a copy of `other` again, after a part of a sender of `cluster` was judged there.
     pub(crate) fn catch_up(&mut self, other: &Self, cluster: &str) {
+        self.more_clusters = other.more_clusters;
+        let count = self.count();
         match (self.clusters.get_mut(cluster), other.clusters.get(cluster)) {
             (Some(own), Some(followed)) if own.replica == followed.replica => {
                 own.heard_ms = followed.heard_ms;
@@ -254,6 +291,9 @@ impl Elections {
             }
             // There was no room.
             (None, None) => {}
+            (Some(own), Some(followed)) => own.clone_from(followed),
+            // No other election has ended to make room for it.
+            (None, Some(followed)) if count + 1 == other.count() => _ = self.clusters.insert(cluster.into(), followed.clone()),
             _ => self.clone_from(other),
         }
     }

@@ -12,9 +12,8 @@ use model::Timestamp;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A handover takes about 40 bytes for each series of its cluster. Beyond these numbers, the oldest one ends.
+/// A handover takes about 40 bytes for each series of its cluster. Beyond this number, the oldest one ends.
 const PER_CLUSTER_MAX: usize = 4;
-const HANDOVERS_MAX: usize = PER_CLUSTER_MAX * super::elections::CLUSTERS_MAX;
 /// The gaps in one record of a checkpoint.
 const RECORD_GAPS: usize = 4096;
 
@@ -52,10 +51,12 @@ pub(crate) type HandoverIndexes = [Option<usize>; PER_CLUSTER_MAX];
 pub(crate) struct Handovers(pub(crate) Vec<Handover>);
 
 impl Handovers {
-    pub(crate) fn open(&mut self, cluster: &str, deposed: Option<u64>, until_ms: Timestamp) {
+    /// Begins a handover in a shard that has so many `elections`.
+    pub(crate) fn open(&mut self, cluster: &str, deposed: Option<u64>, until_ms: Timestamp, elections: usize) {
+        let handovers_max = PER_CLUSTER_MAX * elections.max(super::elections::CLUSTERS_MAX);
         let of_cluster = self.0.iter().enumerate().filter(|(_, handover)| *handover.cluster == *cluster);
         let oldest = of_cluster.map(|(at, _)| at).nth_back(PER_CLUSTER_MAX - 1);
-        if let Some(at) = oldest.or((self.0.len() >= HANDOVERS_MAX).then_some(0)) {
+        if let Some(at) = oldest.or((self.0.len() >= handovers_max).then_some(0)) {
             self.0.remove(at);
         }
         self.0.push(Handover { cluster: cluster.into(), deposed, until_ms, gaps: Arc::default() });
@@ -141,7 +142,7 @@ mod tests {
     #[test]
     fn the_format_is_frozen() {
         let mut handovers = Handovers::default();
-        handovers.open("eu", Some(7), 50);
+        handovers.open("eu", Some(7), 50, 1);
         Arc::make_mut(&mut handovers.0[0].gaps).insert(9, SeriesGap { after_ms: 40, before_ms: 52 });
         assert_eq!(records(&handovers), [&b"\x00\x02eu\x64\x01\x07\0\0\0\0\0\0\0"[..], &[1, 1, 9, 3, 24]]);
     }
@@ -150,7 +151,7 @@ mod tests {
     fn c16_a_cluster_keeps_its_last_four_handovers_until_they_expire() {
         let mut handovers = Handovers::default();
         for (cluster, replica) in [("us", 0), ("eu", 1), ("eu", 2), ("eu", 3), ("eu", 4), ("eu", 3)] {
-            handovers.open(cluster, Some(replica), replica.cast_signed());
+            handovers.open(cluster, Some(replica), replica.cast_signed(), 2);
         }
         assert_eq!([1, 3].map(|replica| handovers.deposing("eu", replica)), [[None; 4], [Some(4), Some(2), None, None]]);
         handovers.expire(3);
@@ -163,8 +164,8 @@ mod tests {
         #[test]
         fn handovers_round_trip(deposed: Option<u64>, until_ms: i64, after_ms: i64, before_ms: i64, series in 0..10_000u32) {
             let mut handovers = Handovers::default();
-            handovers.open("us", None, 0);
-            handovers.open("eu", deposed, until_ms);
+            handovers.open("us", None, 0, 2);
+            handovers.open("eu", deposed, until_ms, 2);
             handovers.0[1].gaps = Arc::new((0..series).map(|sid| (sid, SeriesGap { after_ms, before_ms })).collect());
             let mut read = Handovers::default();
             records(&handovers).iter().for_each(|record| read.read(&mut Reader::new(record)).unwrap());

@@ -14,7 +14,7 @@ use model::Timestamp;
 use model::replicas::COVERED_MS_MAX;
 use std::collections::BTreeMap;
 
-/// Clusters of a shard. One more replaces the one that was imported longest ago.
+/// Clusters of a shard, or twice those with a live election if that is more. One more replaces the one that was imported longest ago.
 const CLUSTERS_MAX: usize = 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,10 +35,10 @@ impl ImportElections {
         other.is_some_and(|elected| elected.last_ms.abs_diff(timestamp_ms) <= COVERED_MS_MAX)
     }
 
-    /// Records that the entry `log_index` stored samples of a replica up to `last_ms`.
-    pub(crate) fn elect(&mut self, name: HaReplica, last_ms: Timestamp, log_index: u64) {
+    /// Records that the entry `log_index` stored samples of a replica up to `last_ms`. The shard has so many `live` elections.
+    pub(crate) fn elect(&mut self, name: HaReplica, last_ms: Timestamp, log_index: u64, live: usize) {
         let Some(cluster) = name.cluster else { return };
-        if self.0.len() >= CLUSTERS_MAX
+        if self.0.len() >= CLUSTERS_MAX.max(2 * live)
             && !self.0.contains_key(&cluster)
             && let Some(oldest) = self.0.iter().min_by_key(|(_, elected)| elected.log_index).map(|(cluster, _)| *cluster)
         {
@@ -67,7 +67,7 @@ mod tests {
     #[test]
     fn record_has_golden_bytes() {
         let (mut elections, mut read, mut bytes) = (ImportElections::default(), ImportElections::default(), Vec::new());
-        elections.elect(HaReplica { cluster: Some(1), replica: 2 }, 3, 4);
+        elections.elect(HaReplica { cluster: Some(1), replica: 2 }, 3, 4, 0);
         elections.write(|record| bytes.extend_from_slice(record));
         assert_eq!(bytes, [1, 2, 3, 4].map(|n: u8| [n, 0, 0, 0, 0, 0, 0, 0]).concat());
         read.read(&mut Reader::new(&bytes)).unwrap();
@@ -78,7 +78,7 @@ mod tests {
     fn the_cluster_that_was_imported_longest_ago_is_forgotten() {
         let mut elections = ImportElections::default();
         for (log_index, cluster) in (0..).zip((0..CLUSTERS_MAX as u64).chain([0, 5000])) {
-            elections.elect(HaReplica { cluster: Some(cluster), replica: 1 }, 0, log_index);
+            elections.elect(HaReplica { cluster: Some(cluster), replica: 1 }, 0, log_index, 500);
         }
         let is_known = [0, 1, 2, 5000].map(|cluster| elections.is_standby(HaReplica { cluster: Some(cluster), replica: 2 }, 0));
         assert_eq!((is_known, elections.0.len()), ([true, false, true, true], CLUSTERS_MAX));

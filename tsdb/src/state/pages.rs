@@ -17,6 +17,7 @@
 //!          | 28 tenure of an elected HA replica | 29 HA handover (see `handovers`)   (only from rules version 6 on)
 //!          | 30 cold day, upload or garbage (see `cold`)      (only after `ColdBegin`)
 //!          | 31 tombstone and its outcome (see `tombstones`) | 32 end of the days that were once dropped   (only from feature level 12 on)
+//!          | 33 time since which the metadata of families ages   (only from rules version 7 on)
 //! ```
 //!
 //! Sealed chunks are not here: the same checkpoint writes them to parts.
@@ -99,6 +100,8 @@ enum Kind {
     UndoableTombstone = 31,
     /// Written only under version 6 of the write rules: from feature level 12 on.
     OnceDropped = 32,
+    /// Written only under version 7 of the write rules: from feature level 13 on.
+    FamiliesAging = 33,
 }
 
 /// Gathers records into pages and hands each full page to `sink`.
@@ -213,6 +216,7 @@ impl<F: FnMut(&[u8]) -> Result<(), StoreError>> PageWriter<F> {
         import_sources.write(|range| record(Kind::ImportSource, range));
         import_sources.unknown.write(|hours| record(Kind::ImportUnknown, hours));
         exemplars.write(|exemplar| record(Kind::Exemplar, exemplar));
+        families.aging_since_ms.iter().for_each(|since_ms| record(Kind::FamiliesAging, &since_ms.to_le_bytes()));
         families.write(|family| record(Kind::Family, family));
         if let Some(meter) = meter {
             write_meter(meter, record);
@@ -414,9 +418,10 @@ pub(crate) fn read_page(page: &[u8], into: &mut impl Restored) -> Result<(), Unr
                 into.tombstone(Tombstone { undoable: Some(Undoable::read(&mut r)?), ..tombstone });
             }
             k if k == Kind::OnceDropped as u8 => into.once_dropped(i64::from_le_bytes(r.array()?)),
+            k if k == Kind::FamiliesAging as u8 => into.families().aging_since_ms = Some(i64::from_le_bytes(r.array()?)),
             k if k == Kind::Forgotten as u8 => into.forgotten(read_id_range(&mut r)?),
             k if k == Kind::Pair as u8 => into.pair(r.varint_u32()?, r.text()?, r.text()?),
-            found => return Err(UnknownFormat { what: "the kind of a checkpoint's page", found, known: Kind::OnceDropped as u8 }.into()),
+            found => return Err(UnknownFormat { what: "the kind of a checkpoint's page", found, known: Kind::FamiliesAging as u8 }.into()),
         }
     }
     Ok(())

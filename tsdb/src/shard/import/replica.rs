@@ -25,7 +25,7 @@ fn is_standby(state: &Replicated, series: &BatchSeries<'_>) -> bool {
 /// Records that samples of the series up to `last_ms` were stored.
 pub(super) fn elect(state: &mut Replicated, series: &BatchSeries<'_>, last_ms: Timestamp, log_index: u64) {
     if let Some(replica) = series.ha_replica.filter(|_| !is_standby(state, series)) {
-        state.import_elections.elect(replica, last_ms, log_index);
+        state.import_elections.elect(replica, last_ms, log_index, state.elections.count());
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::records::record_rows;
 use super::*;
-use crate::entry::{Entry, Twin};
+use crate::entry::{Entry, RulesVersion, Twin};
 
 const A: Origin<'_> = Origin::Twin(Twin { cluster: "eu", replica: "a" });
 const B: Origin<'_> = Origin::Twin(Twin { cluster: "eu", replica: "b" });
@@ -112,4 +112,59 @@ fn c8_rows_of_another_shard_are_told_of_whoever_sends_them() {
     // The other shard may follow b.
     let second = replica.write_by(B, T0 + 1000, 2, &rows);
     assert_eq!((second.accepted, second.deduplicated, &second.stale_rows), (0, 2, &vec![1]));
+}
+
+/// Writes one sample of each of `pairs` from the replica `name`. Returns how many were stored.
+fn scrape_pairs(replica: &mut Replica, pairs: std::ops::Range<u32>, name: &str, at_ms: i64) -> u32 {
+    let write = |pair: u32| {
+        let (cluster, batch_id) = (pair.to_string(), u128::from(pair) << 64 | at_ms as u128);
+        let rows = encode_rows(&[(series(pair), at_ms, 1.0)]);
+        replica.write_by(Origin::Twin(Twin { cluster: &cluster, replica: name }), at_ms, batch_id, &rows).accepted
+    };
+    pairs.map(write).sum()
+}
+
+#[test]
+fn c10_any_number_of_pairs_is_deduplicated_and_fails_over_from_version_7_on() {
+    for (version, pairs, doubled) in [(RulesVersion::V6, 600, 100), (RulesVersion::V7, 600, 0), (RulesVersion::V7, 6000, 0)] {
+        let mut replica = Replica::new();
+        replica.apply(entry::enable_version(version));
+        replica.apply(entry::set_ha_failover_timeout(Some(30_000)));
+        assert_eq!(scrape_pairs(&mut replica, 0..pairs, "a", T0), pairs);
+        replica.shard.checkpoint().unwrap();
+        let mut replica = replica.restart();
+        assert_eq!(scrape_pairs(&mut replica, 0..pairs, "b", T0 + 1000), doubled, "{version:?}");
+        (1..=15).for_each(|step| _ = replica.apply(entry::tick(T0 + step * 2000)));
+        assert_eq!(scrape_pairs(&mut replica, 0..pairs, "b", T0 + 31_000), pairs, "{version:?}");
+    }
+}
+
+#[test]
+fn c16_elections_take_series_memory_until_they_have_been_silent_for_a_week() {
+    let mut replica = Replica::new();
+    replica.apply(entry::enable_version(RulesVersion::V7));
+    scrape_pairs(&mut replica, 0..100, "a", T0);
+    let bytes = replica.shard.told.election_bytes();
+    assert!(bytes > 100 * 400 && replica.shard.series_memory().label_bytes > bytes);
+    let mut elections_after = |hours: i64| {
+        let now_ms = T0 + hours * HOUR;
+        scrape_pairs(&mut replica, 0..10, "a", now_ms);
+        (1..=60).for_each(|step| _ = replica.apply(entry::tick(now_ms + step * 2000)));
+        replica.apply(entry::evict_idle(now_ms + 120_000));
+        (0..100).filter(|pair| replica.shard.election(&pair.to_string()).is_some()).count()
+    };
+    assert_eq!([elections_after(167), elections_after(169)], [100, 10]);
+    assert!(replica.shard.told.election_bytes() < bytes / 9);
+}
+
+#[test]
+fn c16_clusters_without_series_of_their_own_do_not_fill_the_memory() {
+    let mut replica = Replica::new();
+    replica.apply(entry::enable_version(RulesVersion::V7));
+    let clusters: Vec<String> = (0..600).map(|number| number.to_string()).collect();
+    for (number, cluster) in (0..).zip(&clusters) {
+        let origin = Origin::Twin(Twin { cluster, replica: "a" });
+        assert_eq!(replica.write_by(origin, T0 + number, number as u128, &scrape(T0 + number)).accepted, 3);
+    }
+    assert_eq!(clusters.iter().filter(|cluster| replica.shard.election(cluster).is_some()).count(), 503);
 }

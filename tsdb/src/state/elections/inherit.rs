@@ -4,7 +4,7 @@
 //! election: replica | heard_ms i64 | interval | coverage | tenure?      (the last only from version 6 of the write rules on)
 //! ```
 
-use super::{CLUSTERS_MAX, Coverage, Elections, Followed, ScrapeInterval, Tenure};
+use super::{Coverage, Elections, Followed, ScrapeInterval, Tenure};
 use crate::error::Corruption;
 use crate::wire::{Reader, put_bytes};
 use model::Timestamp;
@@ -46,7 +46,7 @@ impl Elections {
     pub(crate) fn is_vacant(&self, now_ms: Timestamp, cluster: &str) -> bool {
         match self.clusters.get(cluster) {
             Some(followed) => followed.is_silent(now_ms, self.failover),
-            None => self.clusters.len() < CLUSTERS_MAX || self.clusters.values().any(|followed| followed.is_silent(now_ms, self.failover)),
+            None => self.has_room() || self.clusters.values().any(|followed| followed.is_silent(now_ms, self.failover)),
         }
     }
 

@@ -1,10 +1,10 @@
 //! The entries that bring a shard's settings up to date with those of its workspace.
 
 use bytes::Bytes;
-use meta::MetaState;
 use meta::ingest::FailoverTimeout;
 use meta::quotas::IMPORTED_SERIES_PER_DAY_DEFAULT;
 use meta::state::{self, WorkspaceRecord};
+use meta::{LEVEL_SAFE_DEFAULTS, MetaState};
 use tsdb::Shard;
 use tsdb::entry::{self, Budget, Limits, RulesVersion};
 use tsdb::forward::{ForwardEntry, Start};
@@ -16,8 +16,9 @@ pub(super) fn due(shard: &Shard, meta: &MetaState, workspace: &WorkspaceRecord) 
     if applied_version < version {
         return Some(entry::set_limits(&Limits { version, out_of_order_window_ms, late_window_ms, retention_ms, exemplars_max }));
     }
-    if shard.rules_version() < RulesVersion::V6 {
-        return Some(entry::enable_version(RulesVersion::V6));
+    let rules_version = if meta.level >= LEVEL_SAFE_DEFAULTS { RulesVersion::V7 } else { RulesVersion::V6 };
+    if shard.rules_version() < rules_version {
+        return Some(entry::enable_version(rules_version));
     }
     let forwarding = &workspace.service.forwarding;
     if shard.forwarding_version() < forwarding.version {

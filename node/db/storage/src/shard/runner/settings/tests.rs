@@ -59,8 +59,9 @@ fn c1_a_shard_gets_the_newest_write_rules_and_outdated_metadata_reverts_nothing(
     set_timeout(&mut state, None);
     assert_eq!(catch_up(&shard, &state), [SET_LIMITS, SET_KEEP_UNMATCHED]);
     let outdated = state.clone();
-    state.apply(MetaCommand::RaiseToFloor { level: meta::LEVEL_SAFE_DEFAULTS });
-    assert_eq!(catch_up(&shard, &state), [SET_LIMITS, SET_KEEP_UNMATCHED], "the default begins with its level");
+    state.apply(MetaCommand::RaiseToFloor { level: LEVEL_SAFE_DEFAULTS });
+    assert_eq!(catch_up(&shard, &state), [SET_LIMITS, ENABLE_VERSION, SET_KEEP_UNMATCHED], "both begin with their level");
+    assert_eq!(shard.rules_version(), RulesVersion::V7);
     assert!(catch_up(&shard, &outdated).is_empty() && shard.ha_keeps_unmatched());
 }
 
