@@ -109,15 +109,12 @@ fn the_cumulative_request_of_the_python_sdk_is_translated() {
 
 #[test]
 #[ignore = "needs FLOTILLA_CONFORMANCE"]
-fn delta_points_are_rejected_with_the_sdk_setting_or_stored_as_sent() {
+fn delta_points_of_the_sdk_are_stored_by_default_and_as_sent() {
     let split = both_encodings("python-delta", "{}");
-    let body = split.rejected.body();
-    assert!(
-        body.starts_with("metric \"orders.placed\": delta temporality") && body.contains("TEMPORALITY_PREFERENCE=cumulative"),
-        "{body}"
-    );
-    assert_eq!(split.discarded, [("otlp_delta_temporality", split.rejected.samples())]);
-    assert!(samples(&split).iter().any(|line| line.starts_with("cpu_utilization_ratio")));
+    assert!(split.rejected.is_empty() && split.discarded.is_empty(), "{}", split.rejected.body());
+    for metric in ["orders_placed", "cpu_utilization_ratio"] {
+        assert!(samples(&split).iter().any(|line| line.starts_with(metric)), "{metric}");
+    }
     assert!(both_encodings("python-delta", "delta: store").rejected.is_empty());
 
     let split = Setup::new("delta: store").run(&json::to_protobuf(&file("spec-example.json"), 1 << 20).unwrap()).unwrap();
