@@ -61,6 +61,12 @@ impl HaReplica {
         ((name.matches(',').count().min(3) as u64) << Self::PARTS_SHIFT) | (hash >> 2)
     }
 
+    /// Returns the hash of the name of a cluster.
+    #[must_use]
+    pub fn cluster_id(name: &str, placement_key: u64) -> u64 {
+        xxhash_rust::xxh3::xxh3_64_with_seed(name.as_bytes(), placement_key)
+    }
+
     /// Whether the names of two IDs have the same number of parts. Otherwise both may name one server.
     pub(crate) fn are_comparable(a: u64, b: u64) -> bool {
         a >> Self::PARTS_SHIFT == b >> Self::PARTS_SHIFT

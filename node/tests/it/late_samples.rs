@@ -85,6 +85,58 @@ async fn c10_the_backlogs_of_an_ha_pair_count_once() {
     assert_eq!(caller.result(0, "count(named) > 1", now - 5 * HOUR_MS).await, json!([]));
 }
 
+/// Sends the samples of one target of an HA replica.
+async fn send_as(caller: &Caller, cluster: &str, replica: &str, target: &str, samples: &[(i64, f64)]) {
+    let labels = [("__name__", "m"), ("__replica__", replica), ("cluster", cluster), ("instance", target)];
+    let (status, text) = caller.write(0, "/api/v1/write", vec![series(&labels, samples)]).await;
+    assert!(status.is_success(), "{status} {text}");
+}
+
+fn eight_hours(now_ms: i64) -> Vec<(i64, f64)> {
+    (-480..0).map(|minute| (now_ms + minute * MINUTE_MS, 1.0)).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn c10_a_standby_fills_what_the_elected_replica_has_skipped() {
+    let shared = Shared::node().await;
+    let (caller, now) = (&shared.caller, now_ms());
+    let (backlog, current) = (eight_hours(now), [(now, 1.0)]);
+    // Either `b` is known from two hours ago, or `a` has begun to deliver. `b` then returns without a backlog.
+    for (case, (known, delivered)) in [(1, 0), (0, 40), (0, 200), (0, 290)].into_iter().enumerate() {
+        let cluster = &case.to_string();
+        let backlog = if known > 0 { &backlog[360..] } else { &backlog[..] };
+        let (before, after) = backlog.split_at(known + delivered);
+        for request in before[..known].chunks(1) {
+            send_as(caller, cluster, "b", "t", request).await;
+        }
+        for request in before[known..].chunks(40) {
+            send_as(caller, cluster, "a", "t", request).await;
+        }
+        send_as(caller, cluster, "b", "t", &current).await;
+        for request in after.chunks(40) {
+            send_as(caller, cluster, "a", "t", request).await;
+        }
+        let expected = [backlog, &current].concat();
+        assert_eq!(stored(caller, &format!("m{{cluster='{cluster}'}}"), now).await, expected, "case {case}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn c10_each_shard_of_the_operator_loses_no_sample_of_its_backlog_nor_its_first_scrape() {
+    let shared = Shared::node().await;
+    let (caller, now) = (&shared.caller, now_ms());
+    let samples = [eight_hours(now), vec![(now, 1.0)]].concat();
+    for (case, (first, size)) in [(0, 481), (0, 40), (0, 7), (295, 1), (400, 40), (480, 1)].into_iter().enumerate() {
+        let (cluster, samples) = (&case.to_string(), &samples[first..]);
+        for pair in ["prometheus-k8s", "prometheus-k8s-shard-1"] {
+            for (request, ordinal) in samples.chunks(size).flat_map(|request| [(request, 0), (request, 1)]) {
+                send_as(caller, cluster, &format!("{pair}-{ordinal}"), pair, request).await;
+            }
+            assert_eq!(stored(caller, &format!("m{{cluster='{cluster}',instance='{pair}'}}"), now).await, samples, "case {case}: {pair}");
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn c6_a_deny_a_chosen_window_a_ceiling_and_the_quota_refuse_only_the_old_samples() {
     let node = Secured::start(&["--self-metrics.interval=0"]).await;

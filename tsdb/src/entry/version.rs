@@ -50,6 +50,8 @@ pub enum RulesVersion {
     /// Written from feature level 13 on. It differs from [`Self::V6`] as follows:
     ///
     /// - One more HA cluster can have an election for each active series, and `EvictIdle` ends those that have been silent for a week.
+    /// - A standby may fill the time that the elected replica has skipped, and go on with the series that its imported backlog ends.
+    /// - The whole part of a standby from another shard of the Prometheus Operator claims the series that no other replica writes.
     /// - The first metadata of a family on each day renews it, and it is dropped with that day.
     V7 = 7,
 }

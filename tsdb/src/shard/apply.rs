@@ -1,5 +1,6 @@
 //! Applying entries.
 
+use super::election::has_other_targets;
 use super::write::{HaRole, Writer, Written};
 use super::{Shard, SinceCheckpoint};
 use crate::entry::{Entry, EntryError, EntryPart, Origin, Parts, RulesVersion, Twin, expand};
@@ -327,6 +328,7 @@ impl Shard {
         let role = match left_out {
             _ if is_taken => HaRole::Elected,
             Some(_) if rows.len() > 0 => HaRole::Claiming,
+            None if matches!(origin, Origin::Twin(twin) if has_other_targets(replicated, twin)) => HaRole::Claiming,
             _ => HaRole::Standby,
         };
         let writer = writer.with_origin(replicated, origin, role).with_backlog(is_backlog);

@@ -7,9 +7,12 @@ use crate::import::HaReplica;
 use crate::metrics;
 use crate::state::{Heard, Replicated};
 use model::Timestamp;
+use model::replicas::operator_shard;
 
 /// How long the election of a silent cluster is kept. Its replicas need it to join their backlogs when they return.
 const ELECTION_KEPT_MS: i64 = 7 * 86_400_000;
+/// An elected replica has skipped time if it continues this much later, and two failover timeouts.
+const SKIPPED_MS_MIN: i64 = 5 * 60_000;
 
 impl Shard {
     /// Whether the leader must propose [`tick`](crate::entry::tick), so that the time up to `now_ms` counts as the silence of an HA replica.
@@ -33,6 +36,7 @@ impl Shard {
         let now_ms = state.time_ms;
         let rival = elected(state, twin.cluster).filter(|elected| *elected != HaReplica::id(twin.replica, state.map.placement_key));
         let newest_ms = if rival.is_some() && part.left_out.is_none() { newest_in(part, state.accepted_until_ms())? } else { None };
+        let resumed_ms = if rival.is_none() { resumption(state, twin.cluster, part)? } else { None };
         allow_clusters(state);
         let mut heard = state.elections.hear(now_ms, twin);
         let overtakes = |newest_ms| state.elections.times(twin.cluster).is_some_and(|times| times.is_overtaken(now_ms, newest_ms));
@@ -45,6 +49,9 @@ impl Shard {
                 // After a restart, entry time can be behind the samples.
                 hand_over(state, twin.cluster, rival, now_ms.max(newest_ms.unwrap_or(now_ms)));
             }
+        }
+        if let Some(resumed_ms) = resumed_ms.filter(|_| heard != Heard::NoRoom) {
+            hand_over(state, twin.cluster, None, resumed_ms);
         }
         self.told.elections(state, twin.cluster);
         Ok(heard != Heard::PassedOver)
@@ -72,6 +79,29 @@ impl Shard {
         }
         self.told.elections(state, cluster);
     }
+}
+
+/// Returns the oldest sample of a part with which the elected replica skips time, as after a restart during an outage. The backlog of
+/// any standby may fill that time.
+fn resumption(state: &Replicated, cluster: &str, part: &EntryPart<'_>) -> Result<Option<Timestamp>, Corruption> {
+    let skipped_from_ms = match state.elections.times(cluster) {
+        _ if state.rules_version < RulesVersion::V7 => None,
+        Some(times) => times.progress_ms.max(times.began_ms).map(|ms| ms.saturating_add(SKIPPED_MS_MIN.max(2 * times.timeout_ms))),
+        // So far, the cluster has only sent samples from before the late window.
+        None => state.import_elections.has(HaReplica::cluster_id(cluster, state.map.placement_key)).then_some(Timestamp::MIN),
+    };
+    let Some(skipped_from_ms) = skipped_from_ms.filter(|from_ms| *from_ms < state.time_ms) else { return Ok(None) };
+    let mut oldest_ms = Timestamp::MAX;
+    part.rows.for_each_timestamp(|t| oldest_ms = oldest_ms.min(t))?;
+    Ok((skipped_from_ms < oldest_ms && oldest_ms <= state.accepted_until_ms()).then_some(oldest_ms))
+}
+
+/// Whether a standby belongs to another shard of the Prometheus Operator than the elected replica, and has no gap of that one to fill.
+pub(super) fn has_other_targets(state: &Replicated, Twin { cluster, replica }: Twin<'_>) -> bool {
+    state.rules_version >= RulesVersion::V7
+        && state.kept.is_enabled()
+        && state.elections.elected_replica(cluster).is_some_and(|elected| operator_shard(elected) != operator_shard(replica))
+        && state.handovers.deposing(cluster, HaReplica::id(replica, state.map.placement_key))[0].is_none()
 }
 
 /// Each cluster has series of its own, so the memory for series bounds their number. Senders that store nothing get no further room.

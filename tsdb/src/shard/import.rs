@@ -87,6 +87,7 @@ impl Shard {
         }
         drop(store);
         let verdict = importer.finish(state);
+        self.told.set_kept(state);
         state.ring.put(state.time_ms, key, &verdict);
         Ok(verdict)
     }
@@ -188,7 +189,10 @@ impl<'a> Importer<'a> {
         self.store(state, series, existing.slot, labels, pages)?;
         if let Some(range_ms) = range_ms.filter(|_| self.verdict.accepted > accepted) {
             match backlog {
-                Some(backlog) => backlog.note(state, sid),
+                Some(backlog) => {
+                    backlog.note(state, sid);
+                    self.claim(state, series, sid, range_ms.1);
+                }
                 None => self.history = Some(join(self.history, range_ms.0, range_ms.1)),
             }
             self.note_source(state, series, sid, hours, &comparison.foreign);

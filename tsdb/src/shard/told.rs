@@ -89,7 +89,7 @@ impl Told {
         self.counted(state.meter.as_ref().map_or(0, |meter| meter.map_rev));
         self.families(state);
         self.all_elections(state);
-        *self.kept.write() = Arc::clone(&state.kept);
+        self.set_kept(state);
         *self.rules.write() = Rules {
             limits: state.limits,
             version: state.rules_version,
@@ -111,6 +111,10 @@ impl Told {
     /// Takes over what became of a part of one of several senders.
     pub(super) fn elections(&self, state: &Replicated, cluster: &str) {
         self.elections.write().catch_up(&state.elections, cluster);
+        self.set_kept(state);
+    }
+
+    pub(super) fn set_kept(&self, state: &Replicated) {
         *self.kept.write() = Arc::clone(&state.kept);
     }
 

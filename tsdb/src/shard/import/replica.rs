@@ -3,11 +3,12 @@
 use super::Importer;
 use super::duplicates::{REACH_MS, Times};
 use super::existing::{Existing, extended};
+use crate::entry::RulesVersion;
 use crate::head::EncodedPage;
 use crate::import::{BatchSeries, HaReplica};
 use crate::rows::labels_of;
 use crate::shard::apply::Fault;
-use crate::state::{ImportSource, Minutes, Replicated, hour_of, minute_of};
+use crate::state::{ImportSource, Minutes, Replicated, SeriesOwner, hour_of, minute_of};
 use model::Timestamp;
 use model::replicas::COVERED_MS_MAX;
 use std::collections::BTreeMap;
@@ -114,6 +115,17 @@ impl Importer<'_> {
         let mut hours: Hours = range.filter(|_| series.ha_replica.is_some()).map(|hour| (hour, 0)).collect();
         times.into_iter().for_each(|t| *hours.entry(hour_of(t)).or_default() |= minute_of(t));
         Ok(hours)
+    }
+
+    /// Lets the sender of a backlog go on with a series whose newest sample it has just stored at `last_ms`, although it may be a standby.
+    pub(super) fn claim(&self, state: &mut Replicated, series: &BatchSeries<'_>, sid: u32, last_ms: Timestamp) {
+        let Some(replica) = replica_of(series).filter(|_| state.rules_version >= RulesVersion::V7 && state.kept.is_enabled()) else {
+            return;
+        };
+        let newest_ms = self.shard.with_head(|head| head.line(head.slot_of_sid(sid)?)?.latest_ms());
+        if newest_ms == Some(last_ms) && state.kept.owner(sid, replica) != SeriesOwner::Sender {
+            Arc::make_mut(&mut state.kept).claim(sid, replica, state.time_ms);
+        }
     }
 
     /// Records the series that have got samples without a replica since the last call.

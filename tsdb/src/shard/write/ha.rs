@@ -20,7 +20,7 @@ pub(in crate::shard) enum HaRole {
     Elected,
     /// Only the series that it owns take its samples.
     Standby,
-    /// A standby whose part has only the rows that the leader has found unmatched. It becomes their owner.
+    /// A standby whose part has only the rows that the leader has found unmatched, or that scrapes other targets. It becomes their owner.
     Claiming,
 }
 
@@ -177,6 +177,9 @@ impl Writer<'_> {
             }
         }
         match (state.kept.owner(series.sid, sender.replica), sender.role) {
+            (SeriesOwner::Sender, HaRole::Elected) if state.rules_version >= RulesVersion::V7 => {
+                Arc::make_mut(&mut state.kept).release(series.sid);
+            }
             (SeriesOwner::Sender, _) | (SeriesOwner::Elected, HaRole::Elected) => {}
             (SeriesOwner::Other, HaRole::Elected) => Arc::make_mut(&mut state.kept).release(series.sid),
             (_, HaRole::Standby | HaRole::Claiming) => Arc::make_mut(&mut state.kept).claim(series.sid, sender.replica, state.time_ms),

@@ -26,7 +26,6 @@ use tsdb::record::{Record, Value};
 use tsdb::rows::push_label;
 use tsdb::store::Day;
 use tsdb::verdict::Refusal;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Bytes of batches after which a step ends.
 const STEP_BYTES: usize = 2 << 20;
@@ -175,8 +174,8 @@ impl<'a> Encoder<'a> {
     /// Returns the HA replica of a series whose labels have named this cluster and replica, or none.
     pub(super) fn replica_of(&self, twin: Option<(&str, &str)>) -> Option<HaReplica> {
         let key = self.plan.workspace.record.placement_key;
-        let (hash, id) = (|value: &str| xxh3_64_with_seed(value.as_bytes(), key), |name: &str| HaReplica::id(name, key));
-        let labeled = twin.map(|(cluster, replica)| HaReplica { cluster: Some(hash(cluster)), replica: id(replica) });
+        let id = |name: &str| HaReplica::id(name, key);
+        let labeled = twin.map(|(cluster, replica)| HaReplica { cluster: Some(HaReplica::cluster_id(cluster, key)), replica: id(replica) });
         labeled.or_else(|| Some(HaReplica { cluster: None, replica: id(self.plan.ha_replica.as_deref()?) }))
     }
 
