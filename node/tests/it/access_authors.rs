@@ -173,6 +173,8 @@ async fn a_lapsed_grant_is_suspended_until_the_permission_returns_or_it_is_taken
     let unable = node.user("unable", allow("flotilla:ChangeCluster")).await;
     let listed = unable.succeed(Method::POST, "/cluster/grants/take-over", "").await.json();
     assert!(listed["data"].as_array().unwrap().iter().all(|grant| grant["author"].as_str().unwrap().ends_with("ann")), "{listed}");
+    let shown = ctl_text(&node.world.url, &[AS_ROOT, "grants", "take-over", "--workspace=reader"]).unwrap();
+    assert!(shown.matches("valid").count() == 1 && !shown.contains("ann"), "{shown}");
     let shown = ctl_text(&node.world.url, &[AS_ROOT, "grants", "take-over"]).unwrap();
     assert!(shown.matches("valid").count() == 2 && !shown.contains("ann"), "{shown}");
     runs(2).await;

@@ -167,6 +167,13 @@ fn grants<'a>(node: &ApiHandle, meta: &'a MetaState, only: Option<&str>) -> Vec<
     grants
 }
 
+/// As [`grants`], and also those of the rules of the workspace `only`, which gets the alert when they lapse.
+fn grants_around<'a>(node: &ApiHandle, meta: &'a MetaState, only: Option<&str>) -> Vec<Grant<'a>> {
+    let mut all = grants(node, meta, None);
+    all.retain(|grant| only.is_none_or(|id| grant.workspace == id || (matches!(grant.holder, Holder::Rules { .. }) && grant.source == id)));
+    all
+}
+
 /// Returns a warning for the status if the authors of grants have lost their permission. Costs one decision for each grant.
 pub(crate) fn warnings(node: &ApiHandle, meta: &MetaState) -> Vec<String> {
     let lapsed = grants(node, meta, None).into_iter().filter(|grant| grant.lapsed.is_some());
@@ -206,7 +213,7 @@ pub(crate) async fn answer(
             take_over(node, &meta, granted, workspace).await?;
             let meta = newest(node.cluster()).await.map_err(unavailable)?;
             propagation::wait(node.cluster()).await;
-            return Ok(respond::json(success(grants(node, &meta, workspace))));
+            return Ok(respond::json(success(grants_around(node, &meta, workspace))));
         }
         GrantEndpoint::ListKeptAddresses => {
             let kept = meta.workspaces.values().map(|record| (&record.id, &record.service.egress.kept));
@@ -240,7 +247,7 @@ async fn end_rules(node: &ApiHandle, meta: &MetaState, source: &str, reader: &st
 async fn take_over(node: &ApiHandle, meta: &MetaState, granted: &Granted, only: Option<&str>) -> Result<(), ApiError> {
     let Some(to) = granted.author() else { return Ok(()) };
     let mut taken = BTreeMap::<&str, Vec<TakeOver>>::new();
-    for grant in grants(node, meta, only).into_iter().filter(|grant| grant.lapsed.is_some()) {
+    for grant in grants_around(node, meta, only).into_iter().filter(|grant| grant.lapsed.is_some()) {
         let grantees = granted.ask(node, |decider, _| grant.grantees(meta, decider)).unwrap_or_default();
         for grantee in grantees {
             taken.entry(grant.workspace).or_default().extend(grant.stored_by.map(|from| TakeOver {

@@ -30,5 +30,6 @@ fn own_alerts(node: &ApiHandle, meta: &MetaState) -> Option<&'static str> {
         node.rule_definitions().watch_operator_alertmanagers(WorkspaceId::SYSTEM).is_some_and(|found| !found.borrow().is_empty());
     let is_routed = system.alert_manager.is_some() || system.rule_settings.is_some() || has_external;
     let is_withheld = default.alert_manager.is_some() && !is_of_operator(node.cluster().config(), default, Outbound::Alertmanager);
-    (!system.rules.is_empty() && is_withheld && !is_routed).then_some(OWN_ALERTS)
+    // A definition that is stored before that level gets no author.
+    (meta.level >= meta::LEVEL_SAFE_DEFAULTS && !system.rules.is_empty() && is_withheld && !is_routed).then_some(OWN_ALERTS)
 }
