@@ -306,7 +306,7 @@ pub(crate) fn values_into<S: Source>(
     source: &S,
     name: &str,
     is_meant: Option<&dyn Fn(Postings<'_>) -> bool>,
-    merged: &mut Merged,
+    merged: &mut Merged<'_>,
 ) -> Result<(), S::Error> {
     match is_meant {
         None => source.texts(name, &mut |value| merged.offer(value, || true))?,
@@ -320,7 +320,7 @@ pub(crate) fn values_into<S: Source>(
 pub(crate) fn names_into<S: Source>(
     source: &S,
     is_meant: Option<&dyn Fn(Postings<'_>) -> bool>,
-    merged: &mut Merged,
+    merged: &mut Merged<'_>,
 ) -> Result<(), S::Error> {
     for name in source.names() {
         let mut outcome = Ok(());
@@ -343,7 +343,7 @@ pub(crate) fn names_into<S: Source>(
 }
 
 /// Returns the number of values of the label names that `merged` lacks. [`names_into`] looks at no others.
-pub(crate) fn unlisted_name_values(source: &impl Source, merged: &Merged) -> u64 {
+pub(crate) fn unlisted_name_values(source: &impl Source, merged: &Merged<'_>) -> u64 {
     let is_unlisted = |name: &&str| merged.texts().binary_search_by(|text| text.as_str().cmp(name)).is_err();
     source.names().filter(is_unlisted).map(|name| source.value_count(name)).sum()
 }

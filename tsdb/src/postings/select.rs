@@ -70,7 +70,7 @@ impl Index {
         name: &str,
         doubtful: &HashSet<u32>,
         is_meant: impl Fn(Postings<'_>) -> bool,
-        merged: &mut Merged,
+        merged: &mut Merged<'_>,
     ) {
         merged.reserve(self.values_of(name));
         let _ = self.names.get(name).into_iter().flatten().try_for_each(|(value, pair): (&Arc<str>, &u32)| {

@@ -4,19 +4,25 @@ use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
 /// The union of sorted sources, cut to a limit as it grows: sources are read no further than what can be in it.
-#[derive(Debug)]
-pub(crate) struct Merged {
+pub(crate) struct Merged<'a> {
     limit: usize,
+    /// Is asked for the bytes of each text before it is copied.
+    charge: &'a dyn Fn(usize) -> bool,
     /// Of the sources before; what is in front of `at` went into `next`.
     done: Vec<String>,
     at: usize,
     next: Vec<String>,
 }
 
-impl Merged {
+impl<'a> Merged<'a> {
     /// Keeps the first `limit`; all, if it is 0.
     pub(crate) fn new(limit: usize) -> Self {
-        Self { limit: if limit == 0 { usize::MAX } else { limit }, done: Vec::new(), at: 0, next: Vec::new() }
+        Self::charging(limit, &|_| true)
+    }
+
+    /// As [`Self::new`], but leaves each source when `charge` refuses a text. The result is incomplete then.
+    pub(crate) fn charging(limit: usize, charge: &'a dyn Fn(usize) -> bool) -> Self {
+        Self { limit: if limit == 0 { usize::MAX } else { limit }, charge, done: Vec::new(), at: 0, next: Vec::new() }
     }
 
     /// How many it keeps at most.
@@ -57,6 +63,9 @@ impl Merged {
             }
         }
         if is_meant() {
+            if !(self.charge)(size_of::<String>() + text.len()) {
+                return ControlFlow::Break(());
+            }
             self.next.push(text.to_owned());
         }
         self.go_on()

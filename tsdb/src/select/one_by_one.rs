@@ -23,7 +23,7 @@ impl<'a> OneByOne<'a> {
     }
 
     /// Takes `series` if that costs less than to look at so many of `values` values that `merged` has enough of them.
-    pub(crate) fn takes(&mut self, series: &RoaringBitmap, values: u64, merged: &Merged) -> bool {
+    pub(crate) fn takes(&mut self, series: &RoaringBitmap, values: u64, merged: &Merged<'_>) -> bool {
         // A look at the labels of a series costs no less than one at a value.
         let takes =
             is_cheaper(series.len(), series.len(), values, merged) && is_cheaper((self.cost_of)(series), series.len(), values, merged);
@@ -35,7 +35,7 @@ impl<'a> OneByOne<'a> {
 }
 
 /// Whether reading the labels of `series` series at `cost` altogether is cheaper than looking at values until `merged` has enough.
-pub(crate) fn is_cheaper(cost: u64, series: u64, values: u64, merged: &Merged) -> bool {
+pub(crate) fn is_cheaper(cost: u64, series: u64, values: u64, merged: &Merged<'_>) -> bool {
     // If series are few, one value in `values / series` has one of them.
     let looks = values.saturating_mul(merged.limit() as u64).checked_div(series).unwrap_or(0);
     cost < values.min(looks)

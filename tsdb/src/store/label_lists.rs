@@ -47,7 +47,7 @@ impl StoreView {
         days: (i64, i64),
         scope: &StoredScope<'_>,
         few: &mut OneByOne<'_>,
-        merged: &mut Merged,
+        merged: &mut Merged<'_>,
     ) -> Result<RoaringBitmap, StoreError> {
         let mut seen = RoaringBitmap::new();
         for segment in self.segments(days.0, days.1) {
@@ -74,7 +74,7 @@ impl StoreView {
         days: (i64, i64),
         scope: &StoredScope<'_>,
         few: &mut OneByOne<'_>,
-        merged: &mut Merged,
+        merged: &mut Merged<'_>,
     ) -> Result<RoaringBitmap, StoreError> {
         let mut seen = RoaringBitmap::new();
         let mut listed_hash = None;
@@ -104,7 +104,7 @@ impl StoreView {
 }
 
 /// Returns whether `merged` has all values of a label in a segment. Reads no postings.
-fn adds_no_value(segment: &Segment<'_>, name: &str, merged: &Merged) -> Result<bool, StoreError> {
+fn adds_no_value(segment: &Segment<'_>, name: &str, merged: &Merged<'_>) -> Result<bool, StoreError> {
     let mut listed = merged.texts().iter();
     let mut has_all = true;
     segment.texts(name, &mut |value| {

@@ -2,6 +2,7 @@
 
 use super::names::Among;
 use super::{ReadError, ReadView, TimeRange};
+use crate::select::Merged;
 use crate::select::Source;
 use crate::store::StoredScope;
 use model::{Labels, MatchOp, Matcher};
@@ -60,7 +61,7 @@ impl Search<'_> {
         // A series without further labels sorts first.
         self.read(&sids)?;
         for (name, with_name) in by_next_name {
-            for value in self.view.values_among(&name, &self.among(&with_name), self.range, self.wanted)? {
+            for value in self.view.values_among(&name, &self.among(&with_name), self.range, Merged::new(self.wanted))? {
                 self.descend(self.matching(Matcher::equal(&name, value), &with_name)?, Some(&name))?;
                 if self.wanted == 0 {
                     return Ok(());

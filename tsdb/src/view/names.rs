@@ -93,12 +93,32 @@ impl ReadView {
     /// # Errors
     /// Stored bytes cannot be read.
     pub fn label_values(&self, name: &str, matchers: &[Matcher], range: TimeRange, limit: usize) -> Result<Vec<String>, ReadError> {
-        let range = self.kept(range);
-        self.values_among(name, &self.among(matchers, range)?, range, limit)
+        self.charged_label_values(name, matchers, range, limit, &|_| true)
     }
 
-    pub(super) fn values_among(&self, name: &str, among: &Among<'_>, range: TimeRange, limit: usize) -> Result<Vec<String>, ReadError> {
-        let mut merged = Merged::new(limit);
+    /// As [`Self::label_values`], but asks `charge` for the bytes of each value first. If it refuses any, the result is incomplete.
+    ///
+    /// # Errors
+    /// Stored bytes cannot be read.
+    pub fn charged_label_values(
+        &self,
+        name: &str,
+        matchers: &[Matcher],
+        range: TimeRange,
+        limit: usize,
+        charge: &dyn Fn(usize) -> bool,
+    ) -> Result<Vec<String>, ReadError> {
+        let range = self.kept(range);
+        self.values_among(name, &self.among(matchers, range)?, range, Merged::charging(limit, charge))
+    }
+
+    pub(super) fn values_among(
+        &self,
+        name: &str,
+        among: &Among<'_>,
+        range: TimeRange,
+        mut merged: Merged<'_>,
+    ) -> Result<Vec<String>, ReadError> {
         let cost_of = |sids: &RoaringBitmap| self.cost_of_labels(sids);
         let mut few = OneByOne::new(&cost_of);
         let told = self.store.values_into(name, (range.first_ms(), range.to_ms), &among.stored, &mut few, &mut merged)?;

@@ -358,9 +358,13 @@ pub fn error_body(error_type: &str, message: &str) -> Vec<u8> {
 
 /// The envelope around a list of texts, such as label names; `[]` when empty.
 #[must_use]
-pub fn strings_body<'a>(texts: impl IntoIterator<Item = &'a str>, annotations: Annotations<'_>) -> Vec<u8> {
+pub fn strings_body(texts: &[&str], annotations: Annotations<'_>) -> Vec<u8> {
+    const ENVELOPE_BYTES: usize = 1024;
+    const QUOTES_AND_COMMA: usize = 3;
     let mut body = Success::begin();
-    write_strings(&mut body.out, texts);
+    // A buffer that doubles would take up to three times the memory that the request has claimed for it.
+    body.out.reserve(ENVELOPE_BYTES + texts.iter().map(|text| text.len() + QUOTES_AND_COMMA).sum::<usize>());
+    write_strings(&mut body.out, texts.iter().copied());
     body.finish(annotations)
 }
 

@@ -118,7 +118,7 @@ fn gaps(workspaces: &Federation, params: &Params) -> Vec<String> {
 fn texts(found: &BTreeSet<String>, limit: Option<usize>, gaps: &[String]) -> Response {
     let (shown, mut warnings) = cut(found.iter().map(String::as_str).collect(), limit);
     warnings.extend_from_slice(gaps);
-    marked(respond::json(strings_body(shown, Annotations { warnings: &warnings, infos: &[] })), gaps)
+    marked(respond::json(strings_body(&shown, Annotations { warnings: &warnings, infos: &[] })), gaps)
 }
 
 async fn read<'w>(

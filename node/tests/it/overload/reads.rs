@@ -119,6 +119,20 @@ async fn c16_reads_of_all_series() {
     Canary::beside(&canaries, PAGE_DELAY_MAX, loads).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn c16_calls_for_the_long_values_of_a_label_take_turns() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = WatchedNode::start(&dir, &[]);
+    let long = |number: usize| series(&[("__name__", "m"), ("i", &format!("{number:02000}"))], &[(now_ms(), 1.0)]);
+    for first in (0..20_000).step_by(200) {
+        node.caller.store(0, (first..first + 200).map(long).collect()).await;
+    }
+    for (name, route) in routes_of("LabelValues LabelValues LabelValues") {
+        node.load_and_succeed(name, node.request(route)).await;
+    }
+}
+
 /// Stores rule files until they are refused, metadata at its limits, and a dashboard.
 async fn store_definitions(caller: &Caller) {
     for file in 0.. {

@@ -44,6 +44,15 @@ fn check(replica: &Replica, held: &[&Labels], range: TimeRange) {
                 let found = view.label_values(name, &matchers, range, limit).unwrap();
                 let is_same = found.iter().map(String::as_str).eq(values.iter().copied().take(cut));
                 assert!(is_same, "{name} of {matchers:?} {range:?} limit {limit}: {found:?} for {values:?}");
+                let charged = std::cell::Cell::new(0);
+                let within = |bytes_max: usize| {
+                    charged.set(0);
+                    let charge = |bytes| charged.replace(charged.get() + bytes) + bytes <= bytes_max;
+                    view.charged_label_values(name, &matchers, range, limit, &charge).unwrap()
+                };
+                let bytes: usize = found.iter().map(|value| size_of::<String>() + value.len()).sum();
+                assert!(within(usize::MAX) == found && charged.get() >= bytes, "every value is charged");
+                assert!(within(0).is_empty());
             }
         }
     }

@@ -84,7 +84,7 @@ impl Asked<'_> {
         Some(slots.into_iter().filter_map(|slot| self.head.series(slot)).map(|series| series.sid).collect())
     }
 
-    fn values_into(&self, name: &str, merged: &mut Merged) {
+    fn values_into(&self, name: &str, merged: &mut Merged<'_>) {
         let values = self.index.values_of(name);
         let most = values / COST_IN_HEAD;
         // A look at a few values is less than one at all slots.
@@ -122,7 +122,7 @@ impl ReadView {
         among: &Among<'_>,
         told: &RoaringBitmap,
         range: TimeRange,
-        merged: &mut Merged,
+        merged: &mut Merged<'_>,
     ) -> Result<RoaringBitmap, ReadError> {
         self.ask_head(among, told, range, |asked| {
             if asked.cost() < unlisted_name_values(asked.index, merged) {
@@ -141,7 +141,7 @@ impl ReadView {
         among: &Among<'_>,
         told: &RoaringBitmap,
         range: TimeRange,
-        merged: &mut Merged,
+        merged: &mut Merged<'_>,
     ) -> Result<RoaringBitmap, ReadError> {
         // To leave out what the store told costs more than to offer a few values again.
         let (none, is_short) = (RoaringBitmap::new(), (merged.limit() as u64) < self.shard.index.read().values_of(name) / SHORT);

@@ -20,6 +20,7 @@ use model::planted::{self, Bug};
 use model::{Matcher, StoreId};
 use promql::source::{HistogramSample, RawSeries};
 use raft::BarrierError;
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -168,10 +169,7 @@ fn read(local: &LocalShard, view: &ReadView, spec: &ReadSpec, cancelled: &Atomic
         }
         ReadKind::LabelNames => each(sets, cancelled, |set| view.label_names(set, inclusive(spec), spec.limit.unwrap_or(0)))
             .map(|f| Found::Texts(f.into_iter().collect())),
-        ReadKind::LabelValues { label } => {
-            let found = each(sets, cancelled, |set| view.label_values(label, set, inclusive(spec), spec.limit.unwrap_or(usize::MAX)));
-            found.map(|f| Found::Texts(f.into_iter().collect()))
-        }
+        ReadKind::LabelValues { label } => return label_values(view, suspicion, sets, spec, label, cancelled),
         ReadKind::Exemplars => exemplars(view, sets, spec).map(Found::Exemplars),
         ReadKind::Metadata { family } => {
             let mut families = Vec::new();
@@ -203,6 +201,27 @@ fn read(local: &LocalShard, view: &ReadView, spec: &ReadSpec, cancelled: &Atomic
     }
     spec.hold(found.working_bytes())?;
     Ok(found)
+}
+
+/// Charges the values as they are read, because a few thousand long ones can exceed the budget.
+fn label_values(
+    view: &ReadView,
+    suspicion: &Suspicion,
+    sets: &[Vec<Matcher>],
+    spec: &ReadSpec,
+    label: &str,
+    cancelled: &AtomicBool,
+) -> Result<Found, ReadError> {
+    let refusal = OnceCell::new();
+    let charge = |bytes| refusal.get().is_none() && spec.hold(COPIES * bytes).map_err(|error| refusal.set(error)).is_ok();
+    let limit = spec.limit.unwrap_or(usize::MAX);
+    let values = each(sets, cancelled, |set| view.charged_label_values(label, set, inclusive(spec), limit, &charge));
+    let values = values.map_err(|error| storage_error(suspicion, &error))?;
+    match refusal.into_inner() {
+        Some(error) => Err(error),
+        None if cancelled.load(Ordering::Relaxed) => Err(ReadError::Cancelled),
+        None => Ok(Found::Texts(values.into_iter().collect())),
+    }
 }
 
 /// Claims memory for a large read of label sets before it starts, because storage returns them all at once.
