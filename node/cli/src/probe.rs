@@ -62,11 +62,9 @@ impl Eq for Secure {}
 #[derive(Debug, thiserror::Error)]
 pub enum ProbeError {
     /// Not a URL of the form `http://HOST:PORT/PATH` or `https://HOST:PORT/PATH`.
-    #[error("{url:?} is not of the form http://HOST:PORT/PATH or https://HOST:PORT/PATH")]
-    NotHttp {
-        /// The text.
-        url: String,
-    },
+    /// The message does not quote it, because it may have a password.
+    #[error("the URL is not of the form http://HOST:PORT/PATH or https://HOST:PORT/PATH; percent-encode #, ? and / in a password")]
+    NotHttp,
     /// The URL's host or port.
     #[error(transparent)]
     Address(#[from] AddressError),
@@ -93,7 +91,7 @@ impl Target {
     /// The text is no such URL, or a file cannot be used.
     pub fn parse(text: &str, trust: &Trust) -> Result<Self, ProbeError> {
         let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-        let url = url.ok_or_else(|| ProbeError::NotHttp { url: text.to_owned() })?;
+        let url = url.ok_or(ProbeError::NotHttp)?;
         let address = format!("{}:{}", url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or_default());
         let target = Target::new(Address::parse_dialable(&address)?, &url[Position::BeforePath..Position::AfterQuery]);
         let user = format!("{}:{}", url.username(), url.password().unwrap_or_default());
