@@ -113,7 +113,7 @@ def check_errors(transport):
     expect(transport, good, 403, "names the workspace system", headers={**WRITER, "x-scope-orgid": "system"})
     delta = {"name": "d", "sum": {"aggregationTemporality": 1, "dataPoints": [{"asInt": 1}] * 2}}
     partial = encode(transport, delta, gauge("partial", via=transport))
-    expect(transport, partial, 200, "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE=cumulative", 2)
+    expect(transport, partial, 200, "timestamp 0 is older than the retention", 2)
     # One point stands for three samples.
     point = {"timeUnixNano": time.time_ns() * 2, "explicitBounds": [1], "bucketCounts": [0, 0]}
     future = {"name": "h", "histogram": {"aggregationTemporality": 2, "dataPoints": [point]}}
