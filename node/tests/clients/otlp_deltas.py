@@ -105,13 +105,18 @@ def at_last_point(job, metric, query):
     return value(query.replace("SERIES", selector), value(f"max(timestamp({selector}))", time.time() + 1))
 
 
-for metric, query, expected in [
+QUERIES = [
     ("orders_total", "sum(increase(SERIES[1h]))", 3 * ROUTES * intervals),
     ("orders_total", "sum(rate(SERIES[1h]))", 3 * ROUTES * intervals / 3600),
     ("native", "histogram_count(sum(increase(SERIES[1h])))", ROUTES * intervals),
     ("native", "histogram_quantile(0.7, sum(rate(SERIES[1h])))", None),
     ("classic_bucket", "histogram_quantile(0.7, sum by (le) (rate(SERIES[1h])))", None),
-]:
+]
+by_default = [at_last_point("delta", metric, query) for metric, query, _ in QUERIES]
+# Only this setting makes the first value of a cumulative series count in full.
+call("/workspaces/default/otlp", b"delta: counter", "PUT")
+for (metric, query, expected), default in zip(QUERIES, by_default, strict=True):
     delta, cumulative = (at_last_point(job, metric, query) for job in ("delta", "cumulative"))
     assert math.isclose(delta, cumulative, rel_tol=0.01), (query, delta, cumulative)
+    assert math.isclose(delta, default, rel_tol=0.01), (query, delta, default)
     assert expected is None or math.isclose(delta, expected, rel_tol=0.01), (query, delta, expected)

@@ -218,8 +218,8 @@ check_label_policy()
 check_rules_and_pairs()
 assert stored('{__name__=~"denied|wider"}') == []
 metrics = http.get(f"{URL}/metrics", headers=basic(root_key())).text
-assert 'flotilla_discarded_samples_total{workspace="default",reason="otlp_delta_temporality"} 6\n' in metrics
+assert 'flotilla_discarded_samples_total{workspace="default",reason="greater_than_max_sample_age"} 6\n' in metrics
 assert 'flotilla_discarded_samples_total{workspace="default",reason="relabel"} 6\n' in metrics
 assert 'flotilla_ha_deduplicated_samples_total{workspace="default"} 3\n' in metrics
 check_limits()
-eventually("usage is metered", lambda: "otlp_delta_temporality" in json.dumps(admin("GET", "usage")))
+eventually("usage is metered", lambda: "greater_than_max_sample_age" in json.dumps(admin("GET", "usage")))

@@ -238,7 +238,8 @@ async fn metadata_is_answered_within_its_limits() {
 async fn c7_shards_that_lack_a_series_get_its_labels_and_every_sample() {
     const SERIES: usize = 12_000;
     let dir = tempfile::tempdir().unwrap();
-    let up = Up::ready(1, &dir, &[]);
+    // With a chosen window, the shard refuses the old samples, and so never learns their series.
+    let up = Up::ready(1, &dir, &["--limits.late-window=4h"]);
     let caller = Caller::new(&up);
     let now = now_ms();
     let padding = ["a".repeat(700), "b".repeat(700)];
