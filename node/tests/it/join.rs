@@ -12,11 +12,12 @@ use std::time::Duration;
 pub(crate) async fn propose_as_joiner(address: &str, command: &MetaCommand) -> Option<MetaResponse> {
     let timeout = Duration::from_secs(5);
     let mut client = Peers::default().client(address).ok()?;
-    let cluster_id = client.probe(request(ProbeRequest::default(), timeout)).await.ok()?.into_inner().cluster_id;
-    if cluster_id.is_empty() {
+    let probed = client.probe(request(ProbeRequest::default(), timeout)).await.ok()?.into_inner();
+    if probed.cluster_id.is_empty() {
         return None;
     }
-    let message = ProposeMetaRequest { header: Some(header(&cluster_id, 0, timeout)), command: encode(command), key_id: None };
+    let message =
+        ProposeMetaRequest { header: Some(header(&probed.cluster_id, 0, timeout)), command: encode(command), key_id: probed.key_id };
     Some(decode(&client.propose_meta(request(message, timeout)).await.ok()?.into_inner().response).unwrap())
 }
 
