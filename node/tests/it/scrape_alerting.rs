@@ -50,7 +50,10 @@ alerting:
     let url = |port: u16, prefix: &str| json!({"url": format!("http://127.0.0.1:{port}{prefix}/api/v2/alerts")});
     let expected = json!({"activeAlertmanagers": [url(peer.port, "/am"), url(other.port, "")], "droppedAlertmanagers": [url(1, "/am")]});
     eventually("all are listed", || (listed(node.port) == expected).then_some(()));
-    assert_eq!(json_of(node.port, "/workspaces/system/api/v1/alertmanagers")["data"]["activeAlertmanagers"], json!([]));
+    assert_eq!(
+        json_of(node.port, "/workspaces/system/api/v1/alertmanagers")["data"]["activeAlertmanagers"],
+        expected["activeAlertmanagers"]
+    );
     assert_eq!(json_of(node.port, "/config/v1/rule-settings")["data"]["alerting"]["alertmanagers"], json!([]));
 
     write(&dir, "prometheus.yml", "rule_files: [a.rules]");
