@@ -3,8 +3,8 @@
 
 shards   Clusters of three nodes with 1, 8 and 32 shards get 100 requests of 500 samples per second from 12 connections. Then the writes
          stop, and they evaluate small recording rules in groups of ten. The CPU time of an idle cluster is subtracted for those.
-late     VictoriaMetrics and one node store 130 samples of 61,300 series and restart. Then they get 40 of these samples again, and 40 that
-         lie between them.
+late     VictoriaMetrics and one node store 130 samples of 61,300 series and restart. Then they get 40 of these samples again, 40 that lie
+         between them, and 40 from six hours earlier.
 cache    A node without replicas routes all writes, with a series cache that holds all series and with one that holds about 39 %.
 idle     Three nodes get no requests.
 pauses   Four and eight connections pause 12 ms between their requests, to nodes with and without the wait for a batch.
@@ -185,7 +185,7 @@ def late(args: argparse.Namespace) -> Figures:
             write_all(args, server, start=start + 130 * 15, steps=2)
             columns[name] = {
                 f"{kind}: {CPU}": write_all(args, server, settle_s=5, start=start + shift_s, steps=40)[CPU]
-                for kind, shift_s in {"Repeated": 0, "Late": 907}.items()
+                for kind, shift_s in {"Repeated": 0, "Late": 907, "Backlog": -6 * 3600}.items()
             }
     return by_figure(columns)
 

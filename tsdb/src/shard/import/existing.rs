@@ -100,10 +100,11 @@ impl<'a> Existing<'a> {
         let head = shard.head.read();
         let slot = head.slot_of_fp(series.fp128);
         let Some((known, line)) = slot.and_then(|slot| head.series(slot).zip(head.line(slot))) else { return Self::default() };
-        let out_of_order = line.out_of_order().cloned().map(OutOfOrder::into_chunks).unwrap_or_default();
+        let (first_ms, last_ms) = extended(series, reach_ms);
+        let out_of_order = line.out_of_order().filter(|pending| pending.times().any(|t| (first_ms..=last_ms).contains(&t)));
+        let out_of_order = out_of_order.cloned().map(OutOfOrder::into_chunks).unwrap_or_default();
         let sealed = line.sealed().iter().map(|sealed| &**sealed).chain(&out_of_order);
         let all = sealed.map(|sealed| (&sealed.chunk, sealed.min_index)).chain(line.open());
-        let (first_ms, last_ms) = extended(series, reach_ms);
         let overlapping = all.filter(|(chunk, _)| chunk.first_ms() <= last_ms && first_ms <= chunk.last_ms());
         Self {
             slot,
