@@ -44,7 +44,7 @@ async fn wrong_sources_and_units_are_named() {
     import(&tool, format!("c 1 {t}\n"), &["--format=openmetrics"]).expect(3, &["use --format prometheus"]);
     import(&tool, format!("c 1 {}\n", t / 1000), &["--format=prometheus"]).expect(3, &["use --format openmetrics"]);
     let native = b"\0\0\0\0\0\0\0\0\0\0\x03\x45\x7e\x06\x03\x30\0\0\0\x03up\x01";
-    import(&tool, native, &[]).expect(1, &["the native export format of VictoriaMetrics: export JSON lines"]);
+    import(&tool, native, &[]).expect(1, &["neither text nor text compressed with gzip"]);
 
     let refuse =
         || async { (axum::http::StatusCode::BAD_REQUEST, r#"requestURI: /api/v1/read; unsupported path requested: "/api/v1/read""#) };
