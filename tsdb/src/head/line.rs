@@ -236,10 +236,11 @@ impl Line {
         self.extra.take_if(|extra| extra.newest.is_none() && extra.sealed.is_empty() && extra.out_of_order.is_none());
     }
 
-    /// Reads what an append is going to read; the answer means nothing.
+    /// Reads what an append or a late sample is going to read; the answer means nothing.
     #[inline]
     pub(super) fn touch(&self) -> u64 {
-        self.open_floats().map_or(0, |open| open.touch().into())
+        let late = self.out_of_order().and_then(|pending| pending.samples.last()).map_or(0, |(_, bits)| *bits);
+        late ^ self.open_floats().map_or(0, |open| u64::from(open.touch()))
     }
 
     /// The length of the open chunk, if appending a float at this time changes nothing but that chunk.
@@ -330,7 +331,10 @@ impl Line {
     /// Adds a float not later than the newest, at a time the series has none.
     pub(crate) fn insert(&mut self, sample: Sample, log_index: u64) {
         let pending = self.pending(NewestSample::of(&Record::float(sample)), log_index);
-        let at = pending.samples.partition_point(|(t, _)| *t < sample.timestamp_ms);
+        let at = match pending.may_have_float(sample.timestamp_ms) {
+            true => pending.samples.partition_point(|(t, _)| *t < sample.timestamp_ms),
+            false => pending.samples.len(),
+        };
         pending.samples.insert(at, (sample.timestamp_ms, sample.value.to_bits()));
         self.seal_full_pending();
     }

@@ -33,8 +33,15 @@ impl OutOfOrder {
         self.samples.iter().map(|(t, _)| *t).chain(self.records.iter().map(|record| record.timestamp_ms))
     }
 
+    /// Late samples mostly come in order too, and then need no search.
+    pub(super) fn may_have_float(&self, t: Timestamp) -> bool {
+        self.samples.last().is_some_and(|(last_ms, _)| t <= *last_ms)
+    }
+
     pub(super) fn find(&self, t: Timestamp) -> Option<Content> {
-        if let Ok(at) = self.samples.binary_search_by_key(&t, |(t, _)| *t) {
+        if self.may_have_float(t)
+            && let Ok(at) = self.samples.binary_search_by_key(&t, |(t, _)| *t)
+        {
             return Some(Content::Float(self.samples[at].1));
         }
         let at = self.records.binary_search_by_key(&t, |record| record.timestamp_ms).ok()?;

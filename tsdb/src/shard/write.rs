@@ -160,6 +160,7 @@ impl<'a> Writer<'a> {
             }
             done += 1;
             if done.is_multiple_of(ROWS_PER_SECTION) {
+                self.late.forget_view();
                 RwLockWriteGuard::bump(&mut head);
             }
             let slot = match row.series {

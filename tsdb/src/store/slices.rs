@@ -10,7 +10,7 @@ use crate::error::Corruption;
 use crate::record::Content;
 use model::Timestamp;
 use roaring::RoaringBitmap;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -39,6 +39,15 @@ impl StoredSlice {
     fn bytes(&self) -> usize {
         SLICE_BYTES + self.samples.as_deref().map_or(0, size_of_val)
     }
+}
+
+/// Looks first where regular scrapes put the sample, because each step of a search waits for the memory.
+fn sample_at(samples: &[SliceSample], offset_ms: u32) -> Option<SliceSample> {
+    let guess = offset_ms as usize * samples.len() / SLICE_MS as usize;
+    let (from, to) = (guess.saturating_sub(1), samples.len().min(guess + 2));
+    let is_near = (from == 0 || samples[from].offset_ms <= offset_ms) && (to == samples.len() || offset_ms <= samples[to - 1].offset_ms);
+    let searched = if is_near { &samples[from..to] } else { samples };
+    searched.binary_search_by_key(&offset_ms, |sample| sample.offset_ms).ok().map(|at| searched[at])
 }
 
 fn slice_start(t: Timestamp) -> Timestamp {
@@ -71,8 +80,9 @@ pub(crate) struct SliceCache {
     manifest: Weak<Manifest>,
     /// The result of the last load, by series and start.
     loaded: BTreeMap<(u32, Timestamp), StoredSlice>,
-    /// One slice per series, because the next request has the next sample of the same series.
-    kept: HashMap<u32, StoredSlice>,
+    /// One slice per series, because the next request has the next sample of the same series. Senders repeat the order of the IDs, so
+    /// a tree stays in the processor's cache where a hash table does not.
+    kept: BTreeMap<u32, StoredSlice>,
     /// The unused bytes of the budget that all shards of the node share.
     free_bytes: Arc<AtomicUsize>,
     #[cfg(test)]
@@ -88,7 +98,7 @@ impl SliceCache {
             return CachedSample::NotLoaded;
         };
         let Some(samples) = &slice.samples else { return CachedSample::Unknown };
-        let found = samples.binary_search_by_key(&((t - first_ms) as u32), |sample| sample.offset_ms).ok().map(|at| samples[at]);
+        let found = sample_at(samples, (t - first_ms) as u32);
         let content = |sample: SliceSample| if sample.is_histogram { Content::Histogram(sample.bits) } else { Content::Float(sample.bits) };
         CachedSample::Known(found.map(content))
     }
@@ -199,5 +209,23 @@ impl SliceDecoder {
         samples.sort_by_key(|sample| sample.offset_ms);
         samples.dedup_by_key(|sample| sample.offset_ms);
         samples.into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn a_sample_is_found_however_irregular_its_slice_is(seconds in prop::collection::btree_set(0..300_u32, 0..40)) {
+            let sample = |second: &u32| SliceSample { offset_ms: second * 1000, is_histogram: false, bits: (*second).into() };
+            let samples: Vec<SliceSample> = seconds.iter().map(sample).collect();
+            for second in 0..300 {
+                let found = sample_at(&samples, second * 1000).map(|sample| sample.bits);
+                prop_assert_eq!(found, seconds.contains(&second).then_some(second.into()));
+            }
+        }
     }
 }

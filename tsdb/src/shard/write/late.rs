@@ -8,7 +8,7 @@ use crate::shard::Shard;
 use crate::shard::apply::Fault;
 use crate::shard::judge::settled;
 use crate::state::Replicated;
-use crate::store::{CachedSample, WantedSlices};
+use crate::store::{CachedSample, StoreView, WantedSlices};
 use model::{SeriesId, Timestamp};
 
 /// A checkpoint can outdate the first prefetch of a part.
@@ -18,17 +18,24 @@ const PREFETCHES_MAX: u32 = 2;
 pub(super) struct LateLookups<'a> {
     shard: &'a Shard,
     scratch: Decoded,
+    /// Taken since the head was last locked.
+    view: Option<StoreView>,
     has_missed: bool,
     prefetches: u32,
 }
 
 impl<'a> LateLookups<'a> {
     pub(super) fn new(shard: &'a Shard) -> Self {
-        Self { shard, scratch: Decoded::default(), has_missed: false, prefetches: 0 }
+        Self { shard, scratch: Decoded::default(), view: None, has_missed: false, prefetches: 0 }
     }
 
     pub(super) fn begin_row(&mut self) {
         self.scratch.forget();
+    }
+
+    /// Call it whenever the head is unlocked, because chunks may leave it then.
+    pub(super) fn forget_view(&mut self) {
+        self.view = None;
     }
 
     /// Looks a sample up in the logical content: the head, then what parts hold. Finds nothing in a cold day.
@@ -51,16 +58,16 @@ impl<'a> LateLookups<'a> {
             return Ok(found);
         }
         // The head is locked, so this view lists every chunk that has left it.
-        let view = self.shard.store.read().view();
+        let view = &*self.view.get_or_insert_with(|| self.shard.store.read().view());
         if deleted_before == 0 {
             let mut slices = self.shard.slices.lock();
-            let mut cached = slices.get(&view, series.sid, t);
+            let mut cached = slices.get(view, series.sid, t);
             if cached == CachedSample::NotLoaded {
                 self.has_missed = true;
                 let mut wanted = WantedSlices::default();
                 wanted.add(series.sid, series.metric, t);
-                slices.load(&view, &wanted);
-                cached = slices.get(&view, series.sid, t);
+                slices.load(view, &wanted);
+                cached = slices.get(view, series.sid, t);
             }
             if let CachedSample::Known(found) = cached {
                 return Ok(found);
@@ -75,6 +82,7 @@ impl<'a> LateLookups<'a> {
 
     /// Loads what `rows` will look up. `known` and `created` are their slots. The caller must not hold the head's lock.
     pub(super) fn prefetch(&mut self, mut rows: WriteRows<'_>, known: &[u32], created: &[Option<u32>]) -> Result<(), Corruption> {
+        self.forget_view();
         self.has_missed = false;
         self.prefetches += 1;
         let view = self.shard.store().view();
