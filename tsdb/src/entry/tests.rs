@@ -153,7 +153,7 @@ fn rows_of_one_sample_take_no_count() {
 #[test]
 fn unknown_formats_and_kinds_are_refused_never_skipped() {
     assert_eq!(Entry::decode(&[1, 1]).unwrap_err(), EntryError::UnknownFormat { format: 1 });
-    assert_eq!(Entry::decode(&[2, 10, 7]).unwrap_err(), EntryError::UnknownRules { version: 7 });
+    assert_eq!(Entry::decode(&[2, 10, 255]).unwrap_err(), EntryError::UnknownRules { version: 255 });
     for kind in [0, 255] {
         assert_eq!(Entry::decode(&[2, kind]).unwrap_err(), EntryError::UnknownKind { kind });
     }
