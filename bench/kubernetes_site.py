@@ -38,11 +38,13 @@ FAILURE_COUNTERS = {
     "Refused samples": (
         "flotilla_discarded_samples_total",
         "flotilla_scrape_dropped_samples_total",
-        *(f"prometheus_target_scrapes_sample_{reason}_total" for reason in ("duplicate_timestamp", "out_of_order", "out_of_bounds")),
+        *(f"prometheus_target_scrapes_sample_{reason}_total" for reason in ("out_of_order", "out_of_bounds")),
     ),
     "Failed rule evaluations": ("prometheus_rule_evaluation_failures_total",),
     "Missed rule group evaluations": ("prometheus_rule_group_iterations_missed_total",),
 }
+# Two nodes scrape one slot while a target moves between them, and the first sample stands.
+DUPLICATES = "prometheus_target_scrapes_sample_duplicate_timestamp_total"
 FAILURES = (*FAILURE_COUNTERS, "Wrong targets", "Missed scrapes", "Missed alerts", "Missed native histograms", "Dashboard errors")
 
 
@@ -144,7 +146,6 @@ def run_dashboards(server: Server, args: argparse.Namespace, site: Site, start: 
 def measure(server: Server, args: argparse.Namespace, live: RunningSite, rss_mib: list[float]) -> Figures:
     site = live.site
     wait_until(args.warm_up, server, live)
-    refused_early = sum(metric(base_urls(server), name) for name in FAILURE_COUNTERS["Refused samples"])
     start, cpu_before, first_reading = int(time.time()), server.cpu_seconds(), len(rss_mib)
     wait_until(site.settings.end_s, server, live)
     window, cpu = range(start, int(time.time())), server.cpu_seconds() - cpu_before
@@ -156,7 +157,7 @@ def measure(server: Server, args: argparse.Namespace, live: RunningSite, rss_mib
     figures |= check_targets(server, live, window) | check_rules(server, site) | run_dashboards(server, args, site, start)
     figures["Peak RSS (MiB)"] = server.memory_mib("VmHWM")
     figures["Series"] = get(base_urls(server)[0], "status/tsdb")["headStats"]["numSeries"]
-    figures |= count_failures(server) | {"Samples refused in the warm-up": refused_early}
+    figures |= count_failures(server) | {"Samples scraped twice": metric(base_urls(server), DUPLICATES)}
     server.check_running()
     return figures
 

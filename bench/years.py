@@ -2,11 +2,11 @@
 """Runs one Flotilla node for two years under a moved clock, and compares its cost in the last month with that in month 3.
 
 The clock advances five days at a time, and each jump is confirmed. Retention is 30 days. Each step imports its days with pods that
-are replaced daily, writes live samples, posts alerts and a silence, changes a rule file, creates a workspace and deletes an older
-one. Rules, notifications, scheduled backups and the node's own metrics run throughout.
+are replaced daily, writes live samples and a metric with a new name, posts alerts and a silence, changes a rule file, creates a token
+and a workspace, and deletes an older workspace. Rules, notifications, scheduled backups and the node's own metrics run throughout.
 
-The script needs `cc` to build the library that moves the clock. The exit code is 1 if a figure grows by more than the target, or if
-a part of the workload did not run.
+The script needs `cc` to build the library that moves the clock. The exit code is 1 if a figure grows by more than the target, if a
+collection does not level off, or if a part of the workload did not run.
 """
 
 import argparse
@@ -14,6 +14,7 @@ import base64
 import contextlib
 import json
 import re
+import secrets
 import signal
 import statistics
 import struct
@@ -48,8 +49,15 @@ TIMEOUT_S = 60
 SHIFT_SOURCE = HERE.parent / "jepsen/src/cluster/clock/shift.c"
 # The property `rocksdb.column.family.name` shares 22 bytes with the key before it.
 FAMILY_PROPERTY = re.compile(rb"\x16\x04(.)name", re.DOTALL)
-TARGETS = ("disk MiB", "memory MiB", "restart s", "meta state KiB")
+SIZES = ("disk MiB", "meta state KiB")
+TARGETS = (*SIZES, "memory MiB", "restart s")
+# Small collections vary by more than the target, depending on when they were last cleaned up.
+COLLECTION_SLACK = 4
+COLLECTION = "kept: "
 FLAGS = (
+    "--auth=off",
+    "--root-access-key=ROOT",
+    f"--audit.retention={RETENTION_DAYS}d",
     f"--storage.retention={RETENTION_DAYS}d",
     # Caches grow until they are full. Small ones are full by month 3.
     "--storage.memory=128MiB",
@@ -161,6 +169,7 @@ class Site:
         attributes = ([{"key": key, "value": {"stringValue": value}} for key, value in one.items()] for one in labels)
         points = [{"attributes": one, "timeUnixNano": str(int(now * 1e9)), "asDouble": 1} for one in attributes]
         metrics = [{"name": "live", "gauge": {"dataPoints": points}}]
+        metrics.append({"name": f"feature_{step}", "description": "Is never sent again.", "gauge": {"dataPoints": points[:1]}})
         outcome = self.request(f"{base}/api/v1/otlp/v1/metrics", {"resourceMetrics": [{"scopeMetrics": [{"metrics": metrics}]}]})
         if outcome and outcome.get("partialSuccess"):
             raise BenchmarkError(f"live samples were rejected: {outcome}")
@@ -176,6 +185,7 @@ class Site:
         started = time.monotonic()
         self.move_clock()
         guest = self.request("/workspaces", {"alias": f"guest-{self.step:04}", "clientToken": f"create-{self.step:04}"})["workspaceId"]
+        self.request("/access/create-token", {"user": "agent", "description": f"step {self.step}", "expires_s": DAY_S})
         self.configure_alertmanager(guest)
         self.guests.append(guest)
         self.use("default", self.args.pods)
@@ -216,6 +226,25 @@ class Site:
         sizes = {name: folders[name] / 2**20 for name in ("chunkdb", "raftdb")} | {"memory": self.server.memory_mib("VmRSS")}
         return ", ".join(f"{name} {size:.1f} MiB" for name, size in sizes.items())
 
+    def collections(self, page: list[str]) -> Figures:
+        """Returns the size of each collection that the API or the ledger of the memory shows."""
+        lists = {
+            "API tokens": self.request("/access")["data"]["tokens"],
+            "metric names": self.request("/api/v1/label/__name__/values")["data"],
+            "metric metadata": self.request("/api/v1/metadata")["data"],
+            "silences": self.request("/alertmanager/api/v2/silences"),
+            "alerts": self.request("/alertmanager/api/v2/alerts"),
+            "workspaces": self.request("/cluster/workspaces")["data"],
+            "shards": self.request("/cluster/shards")["data"],
+            "series in /metrics": [line for line in page if line and not line.startswith("#")],
+            "open files": [file for pid in self.server.pids() for file in Path(f"/proc/{pid}/fd").iterdir()],
+        }
+        sizes: Figures = {name: len(items) for name, items in lists.items()}
+        for line in page:
+            if found := re.fullmatch(r'flotilla_memory_charged_bytes\{class="(series|alerts|exemplars|audit_log)"\} (\S+)', line):
+                sizes[f"{found[1]}, KiB"] = float(found[2]) / 2**10
+        return {COLLECTION + name: size for name, size in sizes.items()}
+
     def measure(self) -> Figures:
         started = time.monotonic()
         self.check_workload()
@@ -228,9 +257,7 @@ class Site:
             "memory MiB": self.server.memory_mib("VmRSS"),
             "meta state KiB": self.request("/cluster/shards/0/digest")["data"]["bytes"] / 2**10,
             "backup store MiB": disk_usage(self.folder / "backups", lambda _: "").total() / 2**20,
-            "series in /metrics": sum(1 for line in page if line and not line.startswith("#")),
-            "open files": sum(1 for pid in self.server.pids() for _ in Path(f"/proc/{pid}/fd").iterdir()),
-        }
+        } | self.collections(page)
         for line in page:
             if found := re.fullmatch(r'flotilla_storage_memory_used_bytes\{share="(\w+)"\} (\S+)', line):
                 figures[f"memory pool {found[1]}, KiB"] = float(found[2]) / 2**10
@@ -243,12 +270,14 @@ def run(args: argparse.Namespace, folder: Path, webhook_url: str) -> dict[int, F
     subprocess.run(["cc", "-shared", "-fPIC", str(SHIFT_SOURCE), "-o", str(folder / "shift.so")], check=True)
     (folder / "shift").write_bytes(bytes(16))
     (folder / "backups").mkdir()
-    spec = single_node(args.flotilla, *FLAGS, f"--backup.url=file://{folder / 'backups'}")
+    (folder / "secret").write_text(secrets.token_hex(20))
+    spec = single_node(args.flotilla, *FLAGS, f"--backup.url=file://{folder / 'backups'}", f"--root-secret-key-file={folder / 'secret'}")
     spec["start"][0][:0] = ["env", f"LD_PRELOAD={folder / 'shift.so'}", f"CLOCK_SHIFT_FILE={folder / 'shift'}"]
     results = {}
     with running("flotilla", spec) as server:
         site = Site(server, folder, webhook_url, args)
         site.configure_alertmanager("default")
+        site.request("/access/create-user", {"name": "agent"})
         for month in range(1, args.months + 1):
             for _ in range(MONTH_DAYS // STEP_DAYS):
                 site.advance()
@@ -258,7 +287,7 @@ def run(args: argparse.Namespace, folder: Path, webhook_url: str) -> dict[int, F
     return results
 
 
-def report(base: Figures, last: Figures, months: int) -> list[str]:
+def report(base: Figures, last: Figures, months: int, targets: tuple[str, ...]) -> list[str]:
     """Prints the figures, and returns those that miss the target."""
 
     def print_row(name: str) -> None:
@@ -271,7 +300,8 @@ def report(base: Figures, last: Figures, months: int) -> list[str]:
     print("\nDetails, those that grew most first:")
     for name in sorted((base.keys() | last.keys()) - set(TARGETS), key=lambda name: (base.get(name, 0) - last.get(name, 0), name)):
         print_row(name)
-    return [name for name in TARGETS if last[name] > RATIO_MAX * base[name]]
+    grown = [name for name in last if name.startswith(COLLECTION) and last[name] > RATIO_MAX * base[name] + COLLECTION_SLACK]
+    return grown + [name for name in targets if last[name] > RATIO_MAX * base[name]]
 
 
 def main() -> None:
@@ -282,6 +312,7 @@ def main() -> None:
     add("--pods", type=int, default=300, help="pods with 20 series that are replaced daily (default: %(default)s)")
     add("--step-seconds", type=float, default=1.5, help="the least real time for five days (default: %(default)s)")
     add("--settle", type=float, default=25, help="seconds without load before a measurement (default: %(default)s)")
+    add("--sizes-only", action="store_true", help="do not fail for the memory of the process or the time of a restart")
     add("--out", type=Path, help="also write the figures to this file as JSON")
     args = parser.parse_args()
     if args.months <= BASE_MONTH or args.pods < 1:
@@ -291,7 +322,7 @@ def main() -> None:
         results = run(args, Path(folder), f"http://127.0.0.1:{webhook.server_port}/")
     if args.out:
         args.out.write_text(json.dumps(results, indent=1))
-    if missed := report(results[BASE_MONTH], results[args.months], args.months):
+    if missed := report(results[BASE_MONTH], results[args.months], args.months, SIZES if args.sizes_only else TARGETS):
         sys.exit(f"years.py: more than {RATIO_MAX} times month {BASE_MONTH}: {', '.join(missed)}")
 
 
