@@ -259,6 +259,14 @@ fn c17_only_an_overdue_replica_costs_entries_and_an_idle_shard_fails_over_as_bef
     assert_eq!((run.elections[1], run.ticks()), ((502, 1), 8));
 }
 
+#[test]
+fn c10_a_late_standby_fills_the_time_in_which_the_elected_replica_was_down() {
+    let mut scenario = HaScenario::new(RulesVersion::V7);
+    scenario.scrapers[0].down_s = 187..484;
+    scenario.scrapers[1] = HaScraper { lagging_s: 180..195, lag_s: 373, ..scenario.scrapers[1].clone() };
+    assert_eq!(scenario.run().failover_and_gap_s(), (None, 15));
+}
+
 fn period_s(length_s: Range<i64>) -> impl Strategy<Value = Range<i64>> {
     prop_oneof![1 => Just(NEVER), 2 => (60..500i64, length_s).prop_map(|(start_s, length_s)| start_s..start_s + length_s)]
 }
@@ -320,7 +328,9 @@ proptest! {
             let samples = run.samples(target);
             prop_assert!(samples.is_sorted_by(|a, b| a.value <= b.value), "a counter falls: {samples:?}");
             let changes = samples.windows(2).filter(|pair| sender_of(pair[0].timestamp_ms) != sender_of(pair[1].timestamp_ms)).count();
-            prop_assert!(changes < run.elections.len(), "the replicas are interleaved: {samples:?}");
+            // A standby also fills the time in which the elected replica was down.
+            let holes = scenario.scrapers.iter().filter(|scraper| !scraper.down_s.is_empty()).count();
+            prop_assert!(changes < run.elections.len() + 2 * holes, "the replicas are interleaved: {samples:?}");
         }
         let replayed = run.replica.full_replay();
         prop_assert_eq!(replayed.contents(&[]), run.replica.contents(&[]));
