@@ -97,7 +97,13 @@ impl Services {
 fn fetcher(db: &Database) -> Fetcher {
     let known = Arc::clone(&db.cluster);
     let registered = Arc::clone(&db.cluster);
-    Fetcher::new(db.cluster.config(), db.cluster.tasks().clone(), move || known.addresses(), move || registered.registered_addresses())
+    Fetcher::new(
+        db.cluster.config(),
+        db.cluster.memory().clone(),
+        db.cluster.tasks().clone(),
+        move || known.addresses(),
+        move || registered.registered_addresses(),
+    )
 }
 
 /// Gives backups the silences of the rules service.

@@ -67,8 +67,10 @@ pub(crate) struct Head {
     pair_bytes: u64,
     /// Bytes of open, sealed and out-of-order samples.
     pub(crate) sample_bytes: u64,
-    /// The part of `sample_bytes` in sealed chunks.
+    /// The sum of [`Line::sealed_bytes`].
     pub(crate) sealed_bytes: u64,
+    /// What was added to `sealed_bytes` since the last freeze. The rest is kept for readers, or by lines without samples.
+    pub(crate) unflushed_bytes: u64,
 }
 
 impl Head {
@@ -223,7 +225,15 @@ impl Head {
     pub(crate) fn append(&mut self, slot: u32, sample: Sample, log_index: u64) {
         let (grown, sealed) = self.lines.append(slot, sample, log_index);
         self.sample_bytes = self.sample_bytes.saturating_add_signed(grown);
-        self.sealed_bytes += sealed;
+        self.add_sealed(sealed);
+    }
+
+    #[inline]
+    fn add_sealed(&mut self, bytes: i64) {
+        if bytes != 0 {
+            self.sealed_bytes = self.sealed_bytes.saturating_add_signed(bytes);
+            self.unflushed_bytes += bytes.max(0).cast_unsigned();
+        }
     }
 
     /// Changes the line of a slot in use, and accounts for its bytes.
@@ -232,7 +242,8 @@ impl Head {
         let (before, sealed_before) = (line.bytes(), line.sealed_bytes());
         let result = change(line);
         self.sample_bytes = self.sample_bytes + line.bytes() - before;
-        self.sealed_bytes = self.sealed_bytes + line.sealed_bytes() - sealed_before;
+        let sealed = line.sealed_bytes().cast_signed() - sealed_before.cast_signed();
+        self.add_sealed(sealed);
         result
     }
 
@@ -284,7 +295,9 @@ impl Head {
             pair_bytes: _,
             sample_bytes: _,
             sealed_bytes: _,
+            unflushed_bytes,
         } = self;
+        *unflushed_bytes = 0;
         lines.freeze();
         series.clone()
     }

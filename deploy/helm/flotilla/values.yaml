@@ -25,7 +25,7 @@ extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 
-# A node budgets a quarter of the memory limit for series and caches.
+# A node derives all its memory budgets from the limit.
 resources:
   requests: {cpu: 500m, memory: 2Gi}
   limits: {memory: 2Gi}

@@ -119,7 +119,10 @@ async fn what_cannot_fit_alone_fails_and_names_the_setting(cluster: &Small) {
             cluster.caller.get(node, "/api/v1/series", &[("match[]", "{__name__=~\"wide.*\"}")]).await,
         ] {
             assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{}", body["error"]);
-            assert_eq!(body["error"], "query needs more than 7456541 bytes of memory, the most that --query.memory allows one query");
+            assert_eq!(
+                body["error"],
+                "query needs more than 7456541 bytes of memory, the most that --query.memory allows one query beside the series of the node"
+            );
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Workspaces share the memory for series, and neither imports nor resharding bypass the series limits.
 
+mod churn;
 mod explosions;
 
 use crate::support::{TIMEOUT, call, create_workspace, data, list, value, wait_level, wait_metric, wait_placed_on, write};
@@ -211,7 +212,8 @@ fn c9_the_memory_of_a_small_follower_limits_new_series() {
         cluster.sleep(Duration::from_secs(5)).await;
 
         let (_, message) = explode(one, &loud, cluster.now_ms()).await;
-        assert!(message.contains("fair share"), "{message}");
+        let named = format!(r#"The node with the least room is "store-{}"."#, small.id());
+        assert!(message.contains("fair share") && message.contains(&named), "{message}");
         wait_pool_ratio(small, 0.8..0.97).await;
         write(small, quiet, &healthy(0..500, cluster.now_ms())).await.assert_status(204);
     });

@@ -513,17 +513,26 @@ impl Line {
         (chunks().count() as u64 + u64::from(self.out_of_order().is_some()), bounds)
     }
 
-    /// The part of [`Line::bytes`] that a checkpoint frees.
+    fn has_open_records(&self) -> bool {
+        matches!(self.open, Some(HeadChunk::Records(_)))
+    }
+
+    /// The part of [`Line::bytes`] that a checkpoint frees, or after it the next sample or an eviction.
     pub(crate) fn sealed_bytes(&self) -> u64 {
-        self.sealed().iter().map(|sealed| (size_of::<SealedChunk>() + sealed.chunk.heap_bytes()) as u64).sum()
+        let Some(extra) = &self.extra else { return 0 };
+        let chunk_bytes: usize = extra.sealed.iter().map(|sealed| size_of::<SealedChunk>() + sealed.chunk.heap_bytes()).sum();
+        (chunk_bytes + if self.has_open_records() { 0 } else { size_of::<Extra>() }) as u64
+    }
+
+    /// The rest of [`Line::bytes`].
+    pub(crate) fn open_bytes(&self) -> u64 {
+        let extra_bytes = if self.has_open_records() { size_of::<Extra>() } else { 0 };
+        (self.open.as_ref().map_or(0, HeadChunk::heap_bytes) + self.out_of_order().map_or(0, OutOfOrder::bytes) + extra_bytes) as u64
     }
 
     /// Bytes of the samples, for the head's budget.
     pub(crate) fn bytes(&self) -> u64 {
-        self.open.as_ref().map_or(0, |c| c.heap_bytes() as u64)
-            + self.sealed_bytes()
-            + self.out_of_order().map_or(0, |p| p.bytes() as u64)
-            + self.extra.as_ref().map_or(0, |_| size_of::<Extra>() as u64)
+        self.open_bytes() + self.sealed_bytes()
     }
 }
 

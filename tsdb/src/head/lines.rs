@@ -100,7 +100,7 @@ impl Lines {
 
     /// Calls [`Line::append`] for a slot in use. Returns by how much [`Line::bytes`] and [`Line::sealed_bytes`] grew.
     #[inline]
-    pub(super) fn append(&mut self, slot: u32, sample: Sample, log_index: u64) -> (i64, u64) {
+    pub(super) fn append(&mut self, slot: u32, sample: Sample, log_index: u64) -> (i64, i64) {
         let page = self.pages.get_mut(slot as usize / PAGE);
         let line = page.and_then(|page| page.get_mut(slot as usize % PAGE)).expect("only apply removes a series from its slot");
         let open_len = line.open_len_if_room(sample.timestamp_ms);
@@ -114,7 +114,7 @@ impl Lines {
             return (line.append(sample, log_index), 0);
         }
         let sealed_before = line.sealed_bytes();
-        (line.append(sample, log_index), line.sealed_bytes() - sealed_before)
+        (line.append(sample, log_index), line.sealed_bytes().cast_signed() - sealed_before.cast_signed())
     }
 
     /// Frees the page of a slot. It must be full of free slots.

@@ -139,11 +139,10 @@ impl Shard {
         head + self.index.read().bytes()
     }
 
-    /// Whether enough was written since the last checkpoint that another frees memory worth its cost.
+    /// Bytes of the head that the next checkpoint frees, roughly.
     #[must_use]
-    pub fn is_worth_flushing(&self) -> bool {
-        let samples = self.checkpoints.since.lock().samples;
-        self.frees_enough(samples)
+    pub fn unflushed_bytes(&self) -> u64 {
+        self.with_head(|head| head.unflushed_bytes.min(head.sealed_bytes))
     }
 
     fn frees_enough(&self, samples_since: u64) -> bool {

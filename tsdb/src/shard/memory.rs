@@ -10,6 +10,9 @@ use std::sync::atomic::Ordering;
 /// Early eviction asks for a checkpoint if that frees one in this many of the head's series.
 const CHECKPOINT_FRACTION: u64 = 16;
 
+/// Shorter chunks are not sealed early, because they would free little and compress badly.
+const LONG_CHUNK_SAMPLES: usize = 16;
+
 /// Bytes of a head that no checkpoint frees.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SeriesMemory {
@@ -35,6 +38,36 @@ impl Shard {
         let unsent = self.told.forwarding_bytes.load(Ordering::Acquire);
         let elections = self.told.election_bytes();
         SeriesMemory { label_bytes: all - samples + self.index.read().bytes() + elections, sample_bytes: samples - sealed + unsent }
+    }
+
+    /// Estimates the memory of its exemplars.
+    #[must_use]
+    pub fn exemplar_bytes(&self) -> u64 {
+        self.told.exemplar_bytes.load(Ordering::Acquire)
+    }
+
+    /// Seals the open chunks of up to `series_max` series that take at least the average, and makes a checkpoint due. Returns their bytes.
+    ///
+    /// No entry depends on where a chunk ends (`invariants.md` C1), so each replica does this when its own node is short of memory.
+    pub fn seal_long_chunks(&self, series_max: u64) -> u64 {
+        let (slots, mean_bytes) = self.with_head(|head| (head.slot_count(), (head.sample_bytes - head.sealed_bytes) / head.live().max(1)));
+        let is_long =
+            |line: &&Line| line.open().is_some_and(|(open, _)| open.len() >= LONG_CHUNK_SAMPLES) && line.open_bytes() >= mean_bytes;
+        let (mut series, mut bytes) = (0, 0);
+        for from in (0..slots).step_by(SWEEP_SLOTS as usize) {
+            let _between_entries = self.replicated.lock();
+            let mut head = self.head.write();
+            for slot in from..slots.min(from.saturating_add(SWEEP_SLOTS)) {
+                if let Some(line) = head.line(slot).filter(|line| series < series_max && is_long(line)) {
+                    (series, bytes) = (series + 1, bytes + line.open_bytes());
+                    head.change(slot, Line::seal_open);
+                }
+            }
+        }
+        if series > 0 {
+            self.request_checkpoint();
+        }
+        bytes
     }
 
     /// Estimates the distinct series that this replica, as the leader, has refused for lack of memory in the last minutes.

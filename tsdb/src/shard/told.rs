@@ -33,6 +33,7 @@ pub(super) struct Told {
     counted_rev: AtomicU64,
     pub(super) forwarding_version: AtomicU64,
     pub(super) forwarding_bytes: AtomicU64,
+    pub(super) exemplar_bytes: AtomicU64,
     /// Held for a copy at most.
     rules: RwLock<Rules>,
     /// Held for a copy of the pointer at most.
@@ -66,6 +67,7 @@ impl Told {
         self.evicted_before_ms.store(state.meter.as_ref().and_then(|meter| meter.evicted_before_ms).unwrap_or(0), Ordering::Release);
         self.forwarding_version.store(state.forwarding.version, Ordering::Release);
         self.forwarding_bytes.store(state.forwarding.bytes(), Ordering::Release);
+        self.exemplar_bytes.store(state.exemplars.bytes(), Ordering::Release);
         let first_stored = state.meter.as_ref().and_then(|meter| meter.stored.first_key_value());
         self.stored_since_ms.store(first_stored.map_or(NONE_STORED, |(day, _)| Day(*day).first_ms()), Ordering::Release);
     }

@@ -14,6 +14,9 @@ pub(crate) const LABEL_RUNES_MAX: usize = 128;
 /// How many of a series' newest exemplars a resent one is compared with. A native histogram has about ten in a scrape.
 const RESENT_DEPTH_MAX: usize = 128;
 
+/// The memory of an exemplar with a trace ID and a span ID.
+const EXEMPLAR_BYTES: u64 = 160;
+
 /// A stored exemplar.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct StoredExemplar {
@@ -65,6 +68,11 @@ impl Exemplars {
             self.push(StoredExemplar { sid, timestamp_ms, bits: value.to_bits(), labels: labels.into() });
             self.shrink(max);
         }
+    }
+
+    /// Estimates their memory.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.ring.len() as u64 * EXEMPLAR_BYTES
     }
 
     /// The timestamp of the exemplar that series `sid` got last.

@@ -102,7 +102,7 @@ pub struct Excess {
     pub share: u64,
     /// The first series, printed as Prometheus prints it.
     pub labels: String,
-    /// For [`SeriesLimit::Memory`], a sentence about the metric or job that grew. Otherwise empty.
+    /// For [`SeriesLimit::Memory`], sentences about the fullest node and the metric or job that grew. Otherwise empty.
     pub growth: String,
 }
 
@@ -147,12 +147,12 @@ impl Excess {
             SeriesLimit::Memory => {
                 let cause = MemoryCause::from_code(*limit).message();
                 return format!(
-                    "series memory limit exceeded: {cause} (--storage.memory). \
+                    "series memory limit exceeded: {cause} (raise the node's memory, or --storage.memory if that is set). \
                      Existing series are still accepted. {growth}Rejected new series {labels}"
                 );
             }
             SeriesLimit::Import if *share == 0 => {
-                return format!("the workspace has no memory for the new series of a backlog (--storage.memory), such as {labels}");
+                return format!("the workspace has no memory for the new series of a backlog, such as {labels}");
             }
             SeriesLimit::Import => {
                 return format!(

@@ -101,7 +101,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_unread_response_is_kept_until_another_reader_needs_its_memory_and_then_fails() {
-        let memory = QueryMemory::new(9 << 20);
+        let memory = QueryMemory::new(&base::memory::NodeMemory::with_limits(9 << 20));
         let admit = || memory.admit(memory.ticket(0, 1, false));
         let body: Vec<u8> = (0..6 * MIB + 1).map(|i| (i % 251) as u8).collect();
         let respond = || charged(respond::json(body.clone()), admit().pinned(0).unwrap(), Duration::from_millis(8));

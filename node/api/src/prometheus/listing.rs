@@ -111,7 +111,7 @@ mod tests {
     use storage::read::memory::QueryMemory;
 
     async fn list(items: &[String]) -> Result<Vec<u8>, ReadError> {
-        let memory = QueryMemory::new(9 << 20);
+        let memory = QueryMemory::new(&base::memory::NodeMemory::with_limits(9 << 20));
         let write = |claim| async move {
             let mut body = ChargedBody::new(claim);
             body.push_text("[")?;

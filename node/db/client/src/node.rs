@@ -3,7 +3,7 @@
 use crate::{ContentUnavailable, EgressFault, Fetched, MetaError, MetaView};
 use base::compute::{ComputeError, Lane};
 use base::config::Config;
-use base::memory::Shares;
+use base::memory::{NodeMemory, Shares};
 use base::span::Tracer;
 use base::task::Tasks;
 use cluster::exposition::Exposition;
@@ -24,6 +24,8 @@ pub trait LocalNode: Debug + Send + Sync {
     fn config(&self) -> &Config;
     /// The division of its memory budget.
     fn shares(&self) -> &Shares;
+    /// The ledger of its memory.
+    fn memory(&self) -> &NodeMemory;
     /// Its background tasks, which end when it stops.
     fn tasks(&self) -> &Tasks;
     /// Starts the spans of its work.

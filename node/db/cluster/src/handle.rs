@@ -15,7 +15,7 @@ use crate::time::ClusterTime;
 use crate::view::MetaView;
 use base::compute::{ComputeError, Lane};
 use base::config::Config;
-use base::memory::Shares;
+use base::memory::{NodeMemory, Shares};
 use base::span::Tracer;
 use base::task::{self, Tasks};
 use model::{Clock, StoreId};
@@ -74,6 +74,7 @@ pub struct ClusterHandle {
     peers: Peers,
     started: u64,
     shares: Shares,
+    memory: NodeMemory,
     queries: Lane,
     exposition: Option<Exposition>,
     is_shutting_down: Arc<AtomicBool>,
@@ -97,6 +98,7 @@ impl ClusterHandle {
         let (screen, peers) = (Arc::clone(&processes), peers.of_process(processes.own()));
         raft_identity.screen_peers(processes.own(), move |hello, side| screen.check_hello(hello, side).map_err(|error| error.to_string()));
         Self {
+            memory: NodeMemory::new(&config),
             tasks: Tasks::default(),
             tracer: Arc::new(Tracer::new(config.tracing.clone(), Arc::clone(&clock))),
             time: Arc::new(ClusterTime::new(Arc::clone(&clock))),
@@ -245,6 +247,12 @@ impl ClusterHandle {
     #[must_use]
     pub fn shares(&self) -> &Shares {
         &self.shares
+    }
+
+    /// The ledger of its memory.
+    #[must_use]
+    pub fn memory(&self) -> &NodeMemory {
+        &self.memory
     }
 
     /// Threads for their reads and evaluations.

@@ -3,7 +3,7 @@
 use crate::Database;
 use base::compute::Lane;
 use base::config::Config;
-use base::memory::Shares;
+use base::memory::{NodeMemory, Shares};
 use base::span::Tracer;
 use base::task::Tasks;
 use bytes::Bytes;
@@ -37,6 +37,10 @@ impl LocalNode for Database {
 
     fn shares(&self) -> &Shares {
         self.cluster.shares()
+    }
+
+    fn memory(&self) -> &NodeMemory {
+        self.cluster.memory()
     }
 
     fn tasks(&self) -> &Tasks {

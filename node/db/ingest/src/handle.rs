@@ -4,7 +4,6 @@ use crate::known::KnownSeries;
 use crate::refusals::RecentRefusals;
 use crate::room::FairPool;
 use crate::route::{SeriesIds, WriteBatcher};
-use crate::scrape::ScrapeMemory;
 use crate::split::Splitters;
 use crate::write::OwnSample;
 use base::compute::Lane;
@@ -25,7 +24,6 @@ pub struct IngestHandle {
     import_room: FairPool,
     unverified_room: FairPool,
     proposal_room: FairPool,
-    scrape_memory: Arc<ScrapeMemory>,
     memory_refusals: OverloadRefusals,
     free_memory_bytes: watch::Sender<u64>,
     writes: Lane,
@@ -49,7 +47,6 @@ impl IngestHandle {
             unverified_room: FairPool::new("unverified", shares.write_room / 2),
             // The other half is for the reserve, the part that exceeds the pool, imports, and the entries of other groups.
             proposal_room: FairPool::new("proposals", shares.proposals / 2),
-            scrape_memory: Arc::new(ScrapeMemory::new(limits.cluster().config().storage.memory_bytes)),
             memory_refusals: OverloadRefusals::default(),
             free_memory_bytes: watch::Sender::new(u64::MAX),
             writes: Lane::for_writes(),
@@ -102,10 +99,6 @@ impl IngestHandle {
     /// whose pools are full of requests for each other would deadlock.
     pub(crate) fn proposal_room(&self) -> &FairPool {
         &self.proposal_room
-    }
-
-    pub(crate) fn scrape_memory(&self) -> &Arc<ScrapeMemory> {
-        &self.scrape_memory
     }
 
     /// The workspaces whose senders this node has refused with 503 for lack of memory.

@@ -159,6 +159,10 @@ impl KnownSeries {
         self.list.read().entries.len() > self.entries_max() + bytes / 2 / BYTES_PER_SERIES
     }
 
+    fn bytes_on_loan(&self) -> usize {
+        (self.list.read().bytes() + self.lent_bytes.load(Ordering::Relaxed)).saturating_sub(self.bytes_max)
+    }
+
     fn count_second(&self) {
         self.list.read().age_s.fetch_add(1, Ordering::Relaxed);
     }

@@ -38,13 +38,13 @@ pub(crate) use batch::Row;
 pub(crate) use catalog::Fate;
 pub use error::BodyError;
 pub(crate) use label_store::LabelReader;
-pub(crate) use memory::ScrapeMemory;
 pub use resolve::WorkspaceRules;
 pub use slice::{BatchSlice, write_batch};
 
 use crate::IngestHandle;
 use crate::admit::AdmitLimits;
 use base::compute::ComputeError;
+use base::memory::NodeMemory;
 use catalog::Catalog;
 use cluster::view::Workspace;
 use exchange::text::Format;
@@ -136,14 +136,14 @@ impl TargetSeries {
     pub fn new(rules: Arc<JobRules>, labels: &LabelSet) -> Self {
         let visible = labels.iter().filter(|(name, value)| !name.starts_with("__") && !value.is_empty());
         let labels = Labels::from_sorted(visible.map(|(name, value)| (name.as_str(), value.as_str())));
-        let memory = Arc::new(TargetMemory::new(Arc::new(ScrapeMemory::new(u64::MAX))));
+        let memory = Arc::new(TargetMemory::new(&NodeMemory::with_limits(u64::MAX)));
         Self { rules, labels, catalog: Arc::default(), metadata: Metadata::default(), metadata_sent_ms: i64::MIN, memory }
     }
 
     /// Charges its series and samples to the memory of `node`. Without that, only the limits of a body apply.
     #[must_use]
     pub fn charged_to(self, node: &IngestHandle) -> Self {
-        Self { memory: Arc::new(TargetMemory::new(Arc::clone(node.scrape_memory()))), ..self }
+        Self { memory: Arc::new(TargetMemory::new(node.cluster().memory())), ..self }
     }
 
     /// Replaces the rules after a reload. Series that the next scrape no longer yields get stale markers.

@@ -11,6 +11,7 @@ mod tests;
 pub(crate) use reports::{Reports, accept, follower_rooms, is_resharding, moving};
 
 use crate::LimitsHandle;
+use base::memory::Class;
 use futures::future::BoxFuture;
 use meta::state::MetaState;
 use pool::{Marks, Pool, Usage, total};
@@ -40,6 +41,7 @@ pub fn run(node: Arc<LimitsHandle>) -> BoxFuture<'static, ()> {
         let mut marks = Marks::default();
         loop {
             rounds.tick().await;
+            storage::charges::update(node.storage());
             let meta = node.cluster().meta().get();
             // Shares that are computed without the workspaces and their shards would be wrong.
             if !meta.is_at_floor() {
@@ -115,7 +117,7 @@ fn measure(
         let is_settled = !replicas.iter().any(|(local, _)| replaying.contains(&local.id));
         usages.push(marks.usage(id, *memory, is_settled.then_some(replicas.len())));
     }
-    let common = Pool::new(node.cluster().shares().heads, &usages);
+    let common = Pool::new(node.cluster().memory().limit(Class::Series), &usages);
     let mut ratios = BTreeMap::new();
     for (at, (id, replicas)) in by_workspace.into_iter().enumerate() {
         let usage = Usage { memory: most[at], ..usages[at] };
@@ -129,7 +131,8 @@ fn measure(
         // New series spread evenly over the shards of the current generation.
         let current = meta.workspaces.get(id).map_or(&[][..], |workspace| workspace.current_shards());
         let shards = replicas.iter().filter(|(local, _)| current.contains(&local.id.0)).count().max(1) as u64;
-        let of_shard = Room { bytes: room.bytes / shards, overdraft_bytes: room.overdraft_bytes / shards, ..room };
+        let store = node.cluster().store_id().0;
+        let of_shard = Room { bytes: room.bytes / shards, overdraft_bytes: room.overdraft_bytes / shards, store, ..room };
         for (local, used) in replicas.into_iter().filter(|(local, _)| !is_replaying && !replaying.contains(&local.id)) {
             local.allowance.set_local(Measurement { used, room: of_shard, is_reserved });
             local.shard.limit_metadata(local.allowance.capacity_bytes());

@@ -5,9 +5,11 @@
 //!
 //! The log is read by a command too, so the response includes all earlier records, whichever node is asked.
 
+mod packed;
 mod records;
 
 use crate::MetaState;
+use auth::Action;
 use auth::audit::Record;
 use model::Timestamp;
 use records::Records;
@@ -92,11 +94,15 @@ impl Filter {
     fn takes(&self, entry: &Entry) -> bool {
         let Record { time, who, action, decision, .. } = &entry.record;
         self.after.is_none_or(|after| entry.number > after)
-            && self.start_ms.is_none_or(|start_ms| *time >= start_ms)
-            && self.end_ms.is_none_or(|end_ms| *time <= end_ms)
-            && self.is_allowed.is_none_or(|is_allowed| decision.is_allowed == is_allowed)
-            && self.action.as_deref().is_none_or(|wanted| action.as_str().eq_ignore_ascii_case(wanted))
+            && self.takes_request(*time, *action, decision.is_allowed)
             && self.principal.as_deref().is_none_or(|wanted| who.principal.as_ref().is_some_and(|arn| arn.to_string() == wanted))
+    }
+
+    fn takes_request(&self, time: Timestamp, action: Action, is_allowed: bool) -> bool {
+        self.start_ms.is_none_or(|start_ms| time >= start_ms)
+            && self.end_ms.is_none_or(|end_ms| time <= end_ms)
+            && self.is_allowed.is_none_or(|wanted| is_allowed == wanted)
+            && self.action.as_deref().is_none_or(|wanted| action.as_str().eq_ignore_ascii_case(wanted))
     }
 }
 
@@ -180,6 +186,12 @@ impl AuditLog {
     #[must_use]
     pub fn change_bytes(&self) -> u64 {
         self.records.as_ref().map_or(0, Records::change_bytes)
+    }
+
+    /// Estimates its memory from the first [`Put`] on.
+    #[must_use]
+    pub fn memory_bytes(&self) -> u64 {
+        self.records.as_ref().map_or(0, Records::memory_bytes)
     }
 
     /// The records that `filter` takes, in their order. Costs at most one look at every record that is kept.

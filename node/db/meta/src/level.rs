@@ -88,3 +88,6 @@ pub(crate) const LEVEL_KEY_REPAIR: u32 = 11;
 
 /// Settings that nobody has chosen get the defaults of version 0.6.0.
 pub const LEVEL_SAFE_DEFAULTS: u32 = 13;
+
+/// The checkpoint of the meta group is compressed as a stream.
+pub const LEVEL_COMPRESSED_STATE: u32 = 13;

@@ -69,7 +69,10 @@ pub mod usage;
 pub mod versions;
 
 pub use command::{MetaCommand, MetaResponse};
-pub use level::{FLOOR, LEVEL, LEVEL_CHANGES_PER_STORE, LEVEL_ENCRYPTED_STATE, LEVEL_SAFE_DEFAULTS, LEVEL_SMALL_STATE, LEVEL_TWO_VOTERS};
+pub use level::{
+    FLOOR, LEVEL, LEVEL_CHANGES_PER_STORE, LEVEL_COMPRESSED_STATE, LEVEL_ENCRYPTED_STATE, LEVEL_SAFE_DEFAULTS, LEVEL_SMALL_STATE,
+    LEVEL_TWO_VOTERS,
+};
 pub use state::MetaState;
 
 use level::{

@@ -1,5 +1,6 @@
 //! The handle that the functions of this crate take.
 
+use crate::charges::StorageCharges;
 use crate::cold::ColdTier;
 use crate::horizon::Horizon;
 use crate::keys::NodeKeys;
@@ -68,6 +69,7 @@ pub struct StorageHandle {
     idle: AtomicBool,
     query_workers: promql::Workers,
     query_memory: QueryMemory,
+    pub(crate) charges: StorageCharges,
     cold: ColdTier,
 }
 
@@ -76,7 +78,8 @@ impl StorageHandle {
     #[must_use]
     pub fn new(cluster: Arc<ClusterHandle>, StorageParts { keys, db, horizon, control_machines }: StorageParts) -> Self {
         Self {
-            query_memory: QueryMemory::new(cluster.config().query.memory_bytes),
+            query_memory: QueryMemory::new(cluster.memory()),
+            charges: StorageCharges::new(cluster.memory()),
             cold: ColdTier::new(cluster.config()),
             cluster,
             keys,

@@ -1,6 +1,7 @@
 //! The replicas on a node: their state machines, checkpoints, compaction and repair, encryption keys, and reads from shards.
 
 pub mod admin;
+pub mod charges;
 pub mod cold;
 pub mod conditions;
 pub mod databases;

@@ -18,6 +18,7 @@ use model::LogPoint;
 use parking_lot::Mutex;
 use raft::{AppliedEntry, Durable, Halt, SnapshotSink, SnapshotSource, StateMachine, StateMachineError};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use tsdb::store::ShardStore;
 
 /// The checkpoint bytes that each log entry pays for besides its own. It bounds both the writes per entry and the length of the log.
@@ -33,6 +34,8 @@ struct Inner {
     store: Mutex<ShardStore>,
     applied: Mutex<Applied>,
     view: MetaView,
+    /// The memory of the audit log, for those who must not wait for apply.
+    audit_bytes: AtomicU64,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -80,9 +83,9 @@ impl Applied {
         }
     }
 
-    fn encode(&self) -> Bytes {
+    fn capture(&self) -> Checkpoint {
         let Self { state, audit, usage, point: _, membership: _, pending: _, pending_bytes: _, document_bytes: _, has_deleted: _ } = self;
-        Checkpoint::encode(state, audit, usage)
+        Checkpoint(state.clone(), audit.clone(), usage.clone())
     }
 }
 
@@ -98,7 +101,7 @@ impl MetaMachine {
     /// The checkpoint cannot be read.
     pub fn open(store: ShardStore, view: MetaView) -> Result<Arc<Self>, StateMachineError> {
         let contents = Arc::new(StoredContents::new(store.clone()));
-        let inner = Inner { contents, store: Mutex::new(store.clone()), applied: Mutex::default(), view };
+        let inner = Inner { contents, store: Mutex::new(store.clone()), applied: Mutex::default(), view, audit_bytes: 0.into() };
         inner.take_over(store)?;
         inner.view.contents().attach(&(Arc::clone(&inner.contents) as Arc<dyn ContentStore>));
         Ok(Arc::new(Self(Arc::new(inner))))
@@ -110,12 +113,18 @@ impl MetaMachine {
         self.0.applied.lock().state.revision
     }
 
+    /// Estimates the memory of the audit log.
+    pub(crate) fn audit_bytes(&self) -> u64 {
+        self.0.audit_bytes.load(Ordering::Relaxed)
+    }
+
     /// Whether a checkpoint is worth its sync. It needs at least `entries` entries, and a large one waits until they have paid for it.
     #[must_use]
     pub fn wants_checkpoint(&self, entries: u64) -> bool {
         let (copied_bytes, is_urgent) = (self.0.contents.copied_bytes(), self.0.contents.needs_checkpoint());
         let applied = self.0.applied.lock();
-        let is_paid = applied.pending_bytes >= applied.document_bytes + copied_bytes;
+        // The audit log compresses well, but each record must be encoded.
+        let is_paid = applied.pending_bytes as u64 >= (applied.document_bytes + copied_bytes) as u64 + applied.audit.change_bytes();
         is_urgent || (applied.pending >= entries && (is_paid || applied.has_deleted))
     }
 
@@ -130,11 +139,12 @@ impl MetaMachine {
         let mut writer = store.begin_checkpoint().map_err(StateMachineError::new)?;
         let mut applied = self.0.applied.lock();
         let Some(point) = applied.point else { return Ok(None) };
-        let (membership, document, capture) = (applied.membership.clone(), applied.encode(), self.0.contents.capture());
-        (applied.pending, applied.pending_bytes, applied.document_bytes, applied.has_deleted) = (0, 0, document.len(), false);
-        let is_encrypted = store.seal().encrypts() && applied.state.level >= meta::LEVEL_ENCRYPTED_STATE;
+        let (membership, checkpoint, capture) = (applied.membership.clone(), applied.capture(), self.0.contents.capture());
+        (applied.pending, applied.pending_bytes, applied.has_deleted) = (0, 0, false);
         drop(applied);
-        let document = if is_encrypted { envelope::seal(store.seal(), &document).map_err(StateMachineError::new)? } else { document };
+        let document = envelope::encode(store.seal(), &checkpoint).map_err(StateMachineError::new)?;
+        drop(checkpoint);
+        self.0.applied.lock().document_bytes = document.len();
         let index = capture.write(&mut writer, &document, self.0.view.contents()).map_err(StateMachineError::new)?;
         writer.commit(point, &membership).map_err(StateMachineError::new)?;
         self.0.contents.saved(capture, index);
@@ -150,19 +160,20 @@ impl Inner {
         let (bytes, index) = contents::read_checkpoint(&store.view())?;
         if let Some(Durable { point, membership }) = document::durable(&store) {
             // The checkpoint is intact, so the replica halts instead of being replaced.
-            let bytes =
+            applied.document_bytes = bytes.len();
+            let mut plain =
                 envelope::open(store.seal(), bytes).map_err(|error| StateMachineError::new(error).halting(Some(Halt::UnknownFormat)))?;
-            let Checkpoint(state, audit, usage) = Checkpoint::decode(&bytes).map_err(unknown)?;
+            let Checkpoint(state, audit, usage) = Checkpoint::read(&mut plain).map_err(unknown)?;
             if state.level > LEVEL {
                 return Err(unknown(DecodeError::Level { cluster: state.level }));
             }
             (applied.state, applied.audit, applied.usage) = (state, audit, usage);
             applied.point = Some(point);
             applied.membership = membership;
-            applied.document_bytes = bytes.len();
         }
         self.contents.reset(store.clone(), index, applied.state.content_ids());
         self.view.publish(Arc::new(applied.state.clone()));
+        self.audit_bytes.store(applied.audit.memory_bytes(), Ordering::Relaxed);
         *self.applied.lock() = applied;
         *self.store.lock() = store;
         Ok(())
@@ -206,6 +217,7 @@ impl StateMachine for MetaMachine {
             self.0.show(&mut applied.state, before);
             responses.push(response.encode());
         }
+        self.0.audit_bytes.store(applied.audit.memory_bytes(), Ordering::Relaxed);
         Ok(responses)
     }
 
@@ -299,18 +311,24 @@ mod tests {
         assert_eq!((store.point().map(|point| point.index), machine.wants_checkpoint(1)), (Some(8), false));
     }
 
+    fn plain(applied: &Applied) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        applied.capture().write(&mut bytes).unwrap();
+        bytes
+    }
+
     #[test]
     fn older_binaries_read_a_checkpoint_until_there_is_usage_to_keep() {
         let mut applied = Applied { state: testing::founded(&[""]), ..Applied::default() };
         testing::workspace(&mut applied.state, "w", 1);
-        let (state, _): (MetaState, AuditLog) = decode(&applied.encode()).unwrap();
+        let (state, _): (MetaState, AuditLog) = decode(&plain(&applied)).unwrap();
         assert_eq!(state, applied.state);
-        let Checkpoint(state, _, usage) = decode(&applied.encode()).unwrap();
+        let Checkpoint(state, _, usage) = decode(&plain(&applied)).unwrap();
         assert_eq!((&state, usage), (&applied.state, UsageLog::default()));
         let taken = BTreeMap::from([("w".to_owned(), Taken { queried: 5, ..Taken::default() })]);
         let batch = Batch { store: 1, start: 1, number: 1, taken: taken.clone() };
         applied.apply(MetaCommand::Usage { command: UsageCommand::Add { batch } });
-        let Checkpoint(_, _, usage) = decode(&applied.encode()).unwrap();
+        let Checkpoint(_, _, usage) = decode(&plain(&applied)).unwrap();
         assert_eq!(usage.taken(), &taken);
         applied.apply(MetaCommand::DeleteWorkspace { id: "w".into(), token: None });
         assert_eq!(applied.apply(MetaCommand::Usage { command: UsageCommand::Read }), MetaResponse::Usage { taken: BTreeMap::new() });

@@ -491,7 +491,7 @@ async fn destroy(node: &StorageHandle, stray: &ShardIdentity) -> Result<(), Reco
 /// A shard's share of the node's storage budget.
 fn shard_config(node: &StorageHandle) -> ShardConfig {
     ShardConfig {
-        head_bytes_max: node.cluster().shares().heads,
+        head_bytes_max: node.cluster().memory().ceiling(base::memory::Class::Series),
         metadata_bytes_max: node.cluster().shares().heads / 4,
         log_bytes_max: LOG_SINCE_CHECKPOINT_MAX,
         cold_settle: node.cluster().config().cold.settle,

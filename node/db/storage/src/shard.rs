@@ -6,6 +6,7 @@ pub mod damage;
 pub mod desk;
 pub mod election;
 pub mod growth;
+mod heads;
 pub mod import;
 pub mod keeper;
 pub mod machine;

@@ -108,6 +108,8 @@ pub struct Config {
     pub emergency: EmergencyConfig,
     /// Own metrics in the workspace `system`.
     pub self_metrics: SelfMetricsConfig,
+    /// What the memory budgets are derived from.
+    pub memory: MemoryConfig,
     /// Set if the node runs with the command line of Prometheus.
     pub replacement: Option<Replacement>,
     /// Log lines.
@@ -314,6 +316,17 @@ impl ClusterConfig {
             _ => 64,
         }
     }
+}
+
+/// What the memory budgets are derived from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MemoryConfig {
+    /// See [`Machine::memory_bytes`].
+    pub limit_bytes: u64,
+    /// Whether the operator has set `storage.memory`.
+    pub is_storage_set: bool,
+    /// Whether the operator has set `query.memory`.
+    pub is_query_set: bool,
 }
 
 /// Disk and memory.

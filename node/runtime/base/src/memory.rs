@@ -1,10 +1,12 @@
-//! One budget, `storage.memory`, and the shares of everything that stores (`invariants.md` C16).
-//!
-//! Memory is taken as load needs it; a share is a ceiling. Where a share is full, something gives way before the next one is touched:
-//! heads by an early checkpoint and, if that frees nothing, by refusing new series; caches by forgetting; buffers by refusing requests.
+//! The memory of a node (`invariants.md` C16): one ledger for all that grows with the load, and the fixed pools of `storage.memory`.
 
+mod budget;
+mod charge;
+mod ledger;
 mod room;
 
+pub use charge::{Charge, NodeMemory};
+pub use ledger::Class;
 pub use room::HeadRoom;
 
 use crate::metrics;
@@ -22,7 +24,7 @@ const LOG_QUEUE_MAX: u64 = 64 << 20;
 /// Bytes that each user of memory may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shares {
-    /// Heads of all shards, with their indexes.
+    /// The floor of [`Class::Series`].
     pub heads: u64,
     /// Block cache and memtables of the chunk database.
     pub chunk_db: u64,
@@ -40,6 +42,8 @@ pub struct Shares {
     pub known_series: u64,
     /// Write requests being read, split and routed.
     pub write_room: u64,
+    /// The responses of scrape targets.
+    pub scrape_bodies: u64,
     /// Scraped samples that wait to be written.
     pub scrape_queue: u64,
     /// Results of range queries.
@@ -57,6 +61,7 @@ impl Shares {
         Self {
             heads: 16 * part,
             chunk_db: 5 * part,
+            scrape_bodies: 0,
             scrape_queue: 0,
             log_memtables,
             log_tail,
@@ -72,12 +77,16 @@ impl Shares {
     /// Divides the budget of a node. One that may scrape first sets aside the pools for responses and for the write queue.
     #[must_use]
     pub fn of_node(config: &crate::config::Config) -> Self {
-        let scrape_bodies = scrape_body_bytes(config);
-        let scrape_queue = scrape_bodies / 2;
-        Self { scrape_queue, ..Self::of(config.storage.memory_bytes - scrape_bodies - scrape_queue, config.query.cache_bytes) }
+        let divide = if config.scrape.has_files() { Self::with_scrapes } else { Self::of };
+        divide(config.storage.memory_bytes, config.query.cache_bytes)
     }
 
-    fn named(&self) -> [(&'static str, u64); 11] {
+    fn with_scrapes(budget: u64, results: u64) -> Self {
+        let (scrape_bodies, scrape_queue) = (budget / 16, budget / 32);
+        Self { scrape_bodies, scrape_queue, ..Self::of(budget - scrape_bodies - scrape_queue, results) }
+    }
+
+    fn named(&self) -> [(&'static str, u64); 12] {
         let Self {
             heads,
             chunk_db,
@@ -88,6 +97,7 @@ impl Shares {
             proposals,
             known_series,
             write_room,
+            scrape_bodies,
             scrape_queue,
             results,
         } = *self;
@@ -101,21 +111,21 @@ impl Shares {
             ("proposals", proposals),
             ("known_series", known_series),
             ("write_room", write_room),
+            ("scrape_bodies", scrape_bodies),
             ("scrape_queue", scrape_queue),
             ("results", results),
         ]
+    }
+
+    /// The sum of the pools other than the heads.
+    fn buffer_bytes(&self) -> u64 {
+        self.named().into_iter().map(|(_, bytes)| bytes).sum::<u64>() - self.heads
     }
 
     /// Shows the shares as metrics.
     pub fn publish(&self) {
         self.named().into_iter().for_each(|(share, bytes)| metrics::set_memory_share(share, bytes));
     }
-}
-
-/// Returns the size of the pool for the responses of scrape targets. [`Shares`] divides the rest of the budget.
-#[must_use]
-pub fn scrape_body_bytes(config: &crate::config::Config) -> u64 {
-    if config.scrape.has_files() { config.storage.memory_bytes / 16 } else { 0 }
 }
 
 /// Returns the default of `query.memory`.
@@ -139,7 +149,10 @@ mod tests {
                 let shares = Shares::of(budget, results);
                 let all = shares.named();
                 assert!(all.iter().map(|(_, bytes)| bytes).sum::<u64>() <= budget, "{budget}: {all:?}");
-                assert!(all.iter().all(|(name, bytes)| *bytes > 0 || ["results", "scrape_queue"].contains(name)), "{budget}: {all:?}");
+                assert!(
+                    all.iter().all(|(name, bytes)| *bytes > 0 || ["results", "scrape_bodies", "scrape_queue"].contains(name)),
+                    "{budget}: {all:?}"
+                );
                 assert!(shares.log_memtables <= 8 << 20, "two memtables of 4 MiB");
                 assert!(shares.proposals >= limits::ENTRY_BYTES_MAX as u64, "{budget}: {all:?}");
             }

@@ -4,6 +4,7 @@ use metrics::{counter, describe_counter, describe_gauge, gauge};
 
 const MEMORY_SHARE: &str = "flotilla_storage_memory_share_bytes";
 const MEMORY_USED: &str = "flotilla_storage_memory_used_bytes";
+const MEMORY_CHARGED: &str = "flotilla_memory_charged_bytes";
 const OPEN_CONNECTIONS: &str = "flotilla_open_connections";
 const CONNECTIONS_LIMIT: &str = "flotilla_connections_limit";
 const EVICTED_CONNECTIONS: &str = "flotilla_evicted_connections_total";
@@ -22,6 +23,7 @@ const TLS_EXPIRY: &str = "flotilla_tls_certificate_expiry_timestamp_seconds";
 pub fn describe() {
     describe_gauge!(MEMORY_SHARE, "Size of each memory pool, by `share`.");
     describe_gauge!(MEMORY_USED, "Bytes in use in each memory pool, by `share`.");
+    describe_gauge!(MEMORY_CHARGED, "Bytes that each `class` holds of the memory of this node.");
     describe_gauge!(OPEN_CONNECTIONS, "Open incoming connections, by listener (`web` or `rpc`).");
     describe_gauge!(
         CONNECTIONS_LIMIT,
@@ -110,4 +112,9 @@ pub fn set_memory_share(share: &'static str, bytes: u64) {
 /// Sets what a share of the storage budget has in use.
 pub fn set_memory_used(share: &'static str, bytes: u64) {
     gauge!(MEMORY_USED, "share" => share).set(bytes as f64);
+}
+
+/// Sets what a class of the ledger holds.
+pub(crate) fn set_memory_charged(class: &'static str, bytes: u64) {
+    gauge!(MEMORY_CHARGED, "class" => class).set(bytes as f64);
 }

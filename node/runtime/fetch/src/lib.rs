@@ -38,6 +38,7 @@ use axum::http::{HeaderMap, HeaderValue};
 use base::compute::Lane;
 use base::config::{Config, ScrapeEnvironment};
 use base::connections::HttpBudget;
+use base::memory::{NodeMemory, Shares};
 use base::task::Tasks;
 use bytes::Bytes;
 use egress::{Policy, ProtectedListeners};
@@ -75,6 +76,8 @@ pub struct Parts {
     pub connections_max: usize,
     /// The memory for all bodies but one.
     pub pool_bytes: usize,
+    /// Is charged for that one.
+    pub memory: NodeMemory,
     /// The limit of a body for jobs without one, and for tenants. 0 leaves only the limit of the node.
     pub body_bytes_max: u64,
     /// Runs the tasks that follow sources.
@@ -147,19 +150,19 @@ impl Fetcher {
     #[must_use]
     pub fn new(
         config: &Config,
+        memory: NodeMemory,
         tasks: Tasks,
         rpc_addresses: impl Fn() -> Vec<String> + Send + Sync + 'static,
         registered_addresses: impl Fn() -> Vec<(String, String)> + Send + Sync + 'static,
     ) -> Self {
-        let pool_bytes = base::memory::scrape_body_bytes(config);
-        base::metrics::set_memory_share(memory::NAME, pool_bytes);
         Self::from_parts(Parts {
             policy: Policy::new(&config.egress),
             protected: source::protected_listeners(config, rpc_addresses, registered_addresses),
             environment: ScrapeEnvironment::read(),
             name_servers: Vec::new(),
             connections_max: HttpBudget::current(config).scrapes,
-            pool_bytes: usize::try_from(pool_bytes).unwrap_or(usize::MAX),
+            pool_bytes: usize::try_from(Shares::of_node(config).scrape_bodies).unwrap_or(usize::MAX),
+            memory,
             body_bytes_max: config.scrape.body_bytes_max,
             tasks,
         })
@@ -174,7 +177,7 @@ impl Fetcher {
             scopes: scope::Scopes::default(),
             node_addresses: watch::Sender::default(),
             files: files::Files::default(),
-            memory: Arc::new(memory::Pool::new(parts.pool_bytes)),
+            memory: Arc::new(memory::Pool::new(parts.pool_bytes, &parts.memory)),
             slots: slots::Slots::new((parts.connections_max / 2).max(1)),
             kept_connections: Arc::new(Semaphore::new(kept)),
             workers: Lane::for_queries(),

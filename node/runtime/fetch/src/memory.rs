@@ -5,6 +5,7 @@
 //! that never end cannot keep a healthy target waiting. The last sixteenth of the pool is kept for small responses.
 
 use super::FetchError;
+use base::memory::{Charge, Class, NodeMemory};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +16,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// The name of the pool in metrics.
-pub(super) const NAME: &str = "scrape_bodies";
+const NAME: &str = "scrape_bodies";
 /// A response has stalled if it has sent nothing for this long.
 const STALL: Duration = Duration::from_secs(3);
 /// How long a response of the usual size waits before it cancels larger ones.
@@ -29,6 +30,7 @@ pub(super) struct Pool {
     bytes_max: usize,
     state: Mutex<State>,
     released: Notify,
+    excess: Charge,
 }
 
 #[derive(Default)]
@@ -92,10 +94,6 @@ impl State {
         self.overdrawn.is_some_and(|(holder, _)| holder == id)
     }
 
-    fn publish(&self) {
-        base::metrics::set_memory_used(NAME, (self.used_bytes + self.overdrawn.map_or(0, |(_, bytes)| bytes)) as u64);
-    }
-
     /// Cancels the responses that have stalled. If `wanted_bytes` is given, also cancels the most unusual ones until that much will be free.
     fn make_room(&mut self, wanted_bytes: Option<usize>, bytes_max: usize) {
         for (_, reader) in self.readers.extract_if(.., |_, reader| reader.bytes > 0 && reader.progress.has_stalled()) {
@@ -117,8 +115,14 @@ impl State {
 }
 
 impl Pool {
-    pub(super) fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, state: Mutex::default(), released: Notify::new() }
+    pub(super) fn new(bytes_max: usize, memory: &NodeMemory) -> Self {
+        Self { bytes_max, state: Mutex::default(), released: Notify::new(), excess: memory.charge(Class::LargeScrape) }
+    }
+
+    fn publish(&self, state: &State) {
+        let bytes = state.used_bytes + state.overdrawn.map_or(0, |(_, bytes)| bytes);
+        self.excess.set(bytes.saturating_sub(self.bytes_max) as u64);
+        base::metrics::set_memory_used(NAME, bytes as u64);
     }
 
     pub(super) fn bytes_max(&self) -> usize {
@@ -162,7 +166,7 @@ impl Pool {
             return false;
         }
         own.bytes = total_bytes;
-        state.publish();
+        self.publish(state);
         true
     }
 }
@@ -205,7 +209,7 @@ impl Drop for Claim {
         } else {
             state.used_bytes -= self.bytes;
         }
-        state.publish();
+        self.pool.publish(&state);
         drop(state);
         self.pool.released.notify_waiters();
     }

@@ -20,6 +20,7 @@ pub fn parts() -> Parts {
         name_servers: Vec::new(),
         connections_max: 1000,
         pool_bytes: 16 << 20,
+        memory: base::memory::NodeMemory::with_limits(u64::MAX),
         body_bytes_max: 4 << 20,
         tasks: Tasks::default(),
     }

@@ -77,7 +77,7 @@ impl RulesHandle {
         D: LocalNode + Metadata + Peers + Messenger + SampleWriter + Querier + UsageNotes + 'static,
     {
         let history = if db.config().replacement.is_some() { ImportedHistory::Nothing } else { ImportedHistory::Complete };
-        let alert_pool = AlertPool::new(db.config());
+        let alert_pool = AlertPool::new(db.memory());
         let db = || Arc::clone(db);
         Self {
             local: db(),

@@ -22,7 +22,7 @@ pub use work::{WorkQueue, WorkTurn};
 use crate::RulesHandle;
 use crate::group::{Leader, WorkspaceState};
 use alerting::rules::AlertLoad;
-use base::config::Config;
+use base::memory::{Charge, Class, NodeMemory};
 pub(crate) use ledger::NodeReport;
 use ledger::{Growth, Ledger};
 use model::ShardId;
@@ -37,7 +37,8 @@ pub type VisitReplicas = Box<dyn Fn(&mut dyn FnMut(ShardId, &WorkspaceState)) + 
 
 /// The pool of one node.
 pub struct AlertPool {
-    bytes: usize,
+    bytes_max: usize,
+    charge: Charge,
     ledger: Arc<Mutex<Ledger>>,
     replicas: OnceLock<VisitReplicas>,
     pub(crate) evaluations: WorkQueue,
@@ -48,17 +49,17 @@ pub struct AlertPool {
 
 impl fmt::Debug for AlertPool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AlertPool").field("bytes", &self.bytes).finish_non_exhaustive()
+        f.debug_struct("AlertPool").field("bytes_max", &self.bytes_max).finish_non_exhaustive()
     }
 }
 
 impl AlertPool {
-    /// By default, the two memory settings add up to 13/16 of the machine, so the pool is a quarter of it.
-    pub(crate) fn new(config: &Config) -> Self {
-        let bytes = usize::try_from(config.storage.memory_bytes.saturating_add(config.query.memory_bytes) / 13 * 4).unwrap_or(usize::MAX);
-        let queue = |capacity_bytes| WorkQueue::new(capacity_bytes, small_work_bytes(bytes));
+    pub(crate) fn new(memory: &NodeMemory) -> Self {
+        let bytes = usize::try_from(memory.ceiling(Class::Alerts)).unwrap_or(usize::MAX);
+        let queue = |capacity_bytes| WorkQueue::new(capacity_bytes, small_work_bytes(bytes), memory.clone());
         Self {
-            bytes,
+            bytes_max: bytes,
+            charge: memory.charge(Class::Alerts),
             ledger: Arc::default(),
             replicas: OnceLock::new(),
             evaluations: queue(bytes / 2),
@@ -72,15 +73,15 @@ impl AlertPool {
         self.replicas.get_or_init(|| visit);
     }
 
-    /// Its size.
+    /// Its size, which depends on the series of the node.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.bytes
+        usize::try_from(self.charge.memory().limit(Class::Alerts)).unwrap_or(usize::MAX)
     }
 
     /// Up to this size, work does not queue, and the alerts of a rule group are sent to another node for their evaluation.
     pub(crate) fn small_work_bytes(&self) -> usize {
-        small_work_bytes(self.bytes)
+        small_work_bytes(self.bytes_max)
     }
 
     /// Returns what is reserved for the rules of a workspace. Call it before reading the state, so that a commit in between counts.
@@ -131,6 +132,7 @@ fn current_ledger(node: &RulesHandle) -> MutexGuard<'_, Ledger> {
         pool.visit(&mut |group, state| *groups.entry(group.0).or_default() += Usage::of_workspace(state));
         let compiled_bytes = node.leaders().list().iter().map(|leader| leader.alertmanager().compiled_bytes()).sum();
         ledger.set_census(groups, compiled_bytes);
+        pool.charge.set(ledger.own_usage().total_bytes() as u64);
     }
     ledger
 }
@@ -138,7 +140,7 @@ fn current_ledger(node: &RulesHandle) -> MutexGuard<'_, Ledger> {
 /// Returns how full the pool is on each node that has a replica of `group`.
 fn fills(node: &RulesHandle, group: ShardId) -> Vec<Fill> {
     let meta = node.metadata.view().get();
-    current_ledger(node).fills(node.alert_pool().bytes, group, |store| meta.replica_on(group, store).is_some())
+    current_ledger(node).fills(node.alert_pool().bytes(), group, |store| meta.replica_on(group, store).is_some())
 }
 
 /// Returns the size up to which a holder of `held_bytes` may grow on every replica.
@@ -164,5 +166,5 @@ pub(crate) async fn reserve(node: &RulesHandle, leader: &Leader, demand: Demand)
 
 /// Answers the request of another node.
 pub(crate) fn report(node: &RulesHandle) -> NodeReport {
-    current_ledger(node).report(node.alert_pool().bytes)
+    current_ledger(node).report(node.alert_pool().bytes())
 }

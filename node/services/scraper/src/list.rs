@@ -120,6 +120,14 @@ pub(crate) fn digest(value: &impl Serialize) -> (u64, usize) {
     (xxh3_64(&json), json.len())
 }
 
+impl List {
+    /// Estimates its memory. The first target of a page stands for all, and takes twice its size as JSON.
+    pub(crate) fn bytes(&self) -> u64 {
+        let pages = self.pools.values().flat_map(|pool| &pool.pages);
+        pages.filter_map(|page| Some(2 * page.entries.first()?.bytes * page.entries.len())).sum::<usize>() as u64
+    }
+}
+
 impl Spec {
     pub(crate) fn new(origin: Origin, pool: &Pool) -> Self {
         let mut job = Job::clone(&pool.job);

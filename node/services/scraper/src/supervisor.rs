@@ -3,6 +3,7 @@
 use crate::leader::{self, Findings};
 use crate::status::{Filter, Report};
 use crate::{ScraperHandle, dashboards, file, monitors, queue, routes, scheduler, scrapers, sync};
+use base::memory::Class;
 use base::task::isolated;
 use db_client::CallError;
 use parking_lot::Mutex;
@@ -111,9 +112,11 @@ async fn run(node: Arc<ScraperHandle>) {
     let mut running: BTreeMap<String, Running> = BTreeMap::new();
     let mut assigning = None::<CancellationToken>;
     let mut rounds = base::ticks::interval(ROUND);
+    let charge = node.local.memory().charge(Class::Discovery);
     loop {
         let state = meta.newest();
         node.lists.remove_deleted(&node);
+        charge.set(node.watches.bytes() + node.lists.with_pools().values().map(|list| list.bytes()).sum::<u64>());
         let wanted = scraped_workspaces(&node);
         running.iter_mut().filter(|(workspace, _)| wanted.contains(*workspace)).for_each(|(_, leader)| leader.wanted_at = Instant::now());
         running.retain(|_, leader| !leader.ended.is_cancelled() && leader.wanted_at.elapsed() < LINGER);

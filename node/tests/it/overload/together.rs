@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 const PRESSURE: Duration = Duration::from_secs(60);
 const PANEL_SERIES: usize = 500;
 
-async fn store_panel_series(caller: &Caller) {
+pub(super) async fn store_panel_series(caller: &Caller) {
     let samples: Vec<_> = (1..=200).rev().map(|age| (now_ms() - age * 15_000, 1.0)).collect();
     caller.store(0, (0..PANEL_SERIES).map(|number| series(&[("__name__", "panel"), ("n", &number.to_string())], &samples)).collect()).await;
 }
@@ -34,7 +34,7 @@ async fn flood(clients: usize, request: impl Fn(usize) -> reqwest::RequestBuilde
 }
 
 /// No two panels are the same, so the result cache does not help.
-async fn panels(caller: &Caller) {
+pub(super) async fn panels(caller: &Caller) {
     flood(250, |number| {
         let query = format!("sum(quantile_over_time(0.{number}, panel[30m]))");
         let range = [("query", query), ("start", seconds(now_ms() - 1_800_000)), ("end", seconds(now_ms())), ("step", "2".to_owned())];

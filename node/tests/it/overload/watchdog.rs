@@ -8,8 +8,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use std::{fs, thread};
 
-/// The default budgets of a node of 512 MiB.
-const NODE_OF_512_MIB: [&str; 2] = ["--storage.memory=128MiB", "--query.memory=288MiB"];
 /// The limit of anonymous memory. The rest of 512 MiB is for the code, of which a build for tests maps far more than a release.
 const LIMIT_MIB: u64 = 480;
 /// A node is killed at this size, to protect the machine. Up to it, a failure reports the real peak.
@@ -18,25 +16,25 @@ const INTERVAL: Duration = Duration::from_millis(5);
 /// The system allocator of a build for tests keeps freed memory for each thread. These options make it return that, as jemalloc does.
 const ALLOCATOR_OPTIONS: [(&str, &str); 2] = [("MALLOC_ARENA_MAX", "1"), ("MALLOC_TRIM_THRESHOLD_", "131072")];
 
-/// Tells the nodes that this test starts their limit.
-fn announce_limit() {
-    setrlimit(Resource::Rss, Rlimit { current: Some(LIMIT_MIB << 20), ..getrlimit(Resource::Rss) }).unwrap();
+/// Tells the nodes that this test starts their limit, from which they derive their budgets. `flotilla up` divides it among them.
+fn announce_limit(nodes: u16) {
+    setrlimit(Resource::Rss, Rlimit { current: Some((LIMIT_MIB << 20) * u64::from(nodes)), ..getrlimit(Resource::Rss) }).unwrap();
 }
 
 /// Starts nodes of 512 MiB, and waits until they are ready.
 pub(crate) fn small_cluster(nodes: u16, dir: &tempfile::TempDir, flags: &[&str]) -> Up {
-    announce_limit();
+    announce_limit(nodes);
     let options = ALLOCATOR_OPTIONS.map(|(name, value)| (name, value.into()));
-    let mut up = Up::start_with_env(nodes, dir, &[&NODE_OF_512_MIB, flags].concat(), &options);
+    let mut up = Up::start_with_env(nodes, dir, flags, &options);
     up.wait_ready();
     up
 }
 
 /// Starts one such node without a supervisor.
 pub(super) fn small_node(flags: &[&str]) -> Single {
-    announce_limit();
+    announce_limit(1);
     let options = ALLOCATOR_OPTIONS.map(|(name, value)| format!("{name}={value}")).join(" ");
-    Single::start_with(&format!("export {options}"), "127.0.0.1", &[&NODE_OF_512_MIB, flags].concat())
+    Single::start_with(&format!("export {options}"), "127.0.0.1", flags)
 }
 
 /// Follows one process until it ends or this is dropped.

@@ -133,6 +133,8 @@ enum Action {
     CleanUp,
     Evict,
     Checkpoint,
+    /// A node that is short of memory seals the chunks of so many series.
+    SealLong(u64),
     Rewrite,
     Clean,
     /// A checkpoint, if false, or a rewrite that ends at a step.
@@ -154,6 +156,7 @@ fn action() -> impl Strategy<Value = Action> {
         2 => Just(Action::CleanUp),
         2 => Just(Action::Evict),
         4 => Just(Action::Checkpoint),
+        3 => (1..8_u64).prop_map(Action::SealLong),
         4 => Just(Action::Rewrite),
         1 => Just(Action::Clean),
         3 => (any::<bool>(), 0..Step::CHECKPOINT.len()).prop_map(|(rewrite, step)| Action::Crash(rewrite, step)),
@@ -256,6 +259,7 @@ impl Story {
             Action::Forget => self.forget(),
             Action::CleanUp => self.replica().clean_up(),
             Action::Evict => drop(self.replica().apply(entry::evict_idle(now_ms))),
+            Action::SealLong(series) => drop(self.replica().shard.seal_long_chunks(series)),
             Action::Checkpoint => drop(self.replica().shard.checkpoint().unwrap()),
             Action::Rewrite => drop(self.replica().shard.rewrite_due(true, &RUNNING).unwrap()),
             Action::Clean => {

@@ -35,11 +35,11 @@ pub enum BodyError {
     /// The series do not fit into the node's memory for scrapes.
     #[error(
         "the target has more series than fit into the node's memory for scrapes ({pool_bytes} bytes for all targets); \
-         reduce its series, or raise --storage.memory"
+         reduce its series, or raise the node's memory, or --storage.memory if that is set"
     )]
     OutOfMemory {
         /// The size of the pool.
-        pool_bytes: usize,
+        pool_bytes: u64,
     },
     /// A series or a metric family is not valid.
     #[error("{cause}: {subject}")]

@@ -53,7 +53,7 @@ pub enum WriteError {
         retry_after: Duration,
     },
     /// The request exceeds the pool for writes, and the process does not have that much free memory.
-    #[error("the node lacks {} MiB of free memory for this request; send smaller ones, or lower --query.memory", bytes >> 20)]
+    #[error("the node lacks {} MiB of free memory for this request; send smaller ones, or give it more memory", bytes >> 20)]
     NoFreeMemory {
         /// What the request needs beyond the pool.
         bytes: u64,

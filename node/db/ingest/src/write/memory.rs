@@ -4,6 +4,7 @@ use super::{RETRY_AFTER, WriteError};
 use crate::IngestHandle;
 use crate::decode::{DecodeError, Version, claimed_bytes};
 use crate::room::{Claim, Traffic};
+use base::memory::{Charge, Class};
 use cluster::view::Workspace;
 use model::limits::REMOTE_WRITE_DECODED_BYTES_MAX;
 use std::sync::Arc;
@@ -20,6 +21,8 @@ const FREE_MEMORY_WAIT: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug)]
 pub struct Reservation {
     claim: Arc<Claim>,
+    /// What the claim takes beyond its pool.
+    excess: Arc<Charge>,
     free_memory_bytes: watch::Receiver<u64>,
 }
 
@@ -28,7 +31,8 @@ impl Reservation {
     pub async fn begin(node: &IngestHandle, workspace: &Workspace, traffic: Traffic) -> Self {
         node.limits().precedence().give_way(&workspace.record.id).await;
         let claim = Arc::new(node.write_room().claim(&workspace.record.id, traffic));
-        Self { claim, free_memory_bytes: node.free_memory_bytes().subscribe() }
+        let excess = Arc::new(node.cluster().memory().charge(Class::LargeWrite));
+        Self { claim, excess, free_memory_bytes: node.free_memory_bytes().subscribe() }
     }
 
     /// The claim, to which the body is charged as it arrives.
@@ -37,17 +41,21 @@ impl Reservation {
         &self.claim
     }
 
-    /// Raises the claim to `bytes` in total. No setting covers what exceeds the pool, so that part must be free in the process.
+    /// Raises the claim to `bytes` in total. What exceeds the pool must fit into the ledger, and be free in the process.
     pub(crate) async fn grow_to(&self, bytes: usize) -> Result<(), WriteError> {
         let excess_bytes = self.claim.excess_bytes(bytes) as u64;
         self.claim.grow_to(bytes).await.map_err(|_| WriteError::NoRoom { retry_after: RETRY_AFTER })?;
         if excess_bytes == 0 {
             return Ok(());
         }
+        let refusal = WriteError::NoFreeMemory { bytes: excess_bytes, retry_after: RETRY_AFTER };
+        if !self.excess.try_set(self.excess.bytes() + excess_bytes, 0) {
+            return Err(refusal);
+        }
         let mut free_bytes = self.free_memory_bytes.clone();
         let is_free = async { free_bytes.wait_for(|free_bytes| *free_bytes >= excess_bytes).await.is_ok() };
         let is_free = tokio::time::timeout(FREE_MEMORY_WAIT, Box::pin(is_free)).await == Ok(true);
-        if is_free { Ok(()) } else { Err(WriteError::NoFreeMemory { bytes: excess_bytes, retry_after: RETRY_AFTER }) }
+        if is_free { Ok(()) } else { Err(refusal) }
     }
 }
 

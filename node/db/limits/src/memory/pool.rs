@@ -65,7 +65,12 @@ impl Pool {
     /// Returns the room of a workspace.
     pub(super) fn measure(&self, usage: Usage) -> Measurement {
         let relief = self.relief(usage);
-        let room = Room { bytes: self.regular_room(usage).max(relief), overdraft_bytes: self.overdraft(usage), cause: self.cause(usage) };
+        let room = Room {
+            bytes: self.regular_room(usage).max(relief),
+            overdraft_bytes: self.overdraft(usage),
+            cause: self.cause(usage),
+            store: 0,
+        };
         let is_reserved = self.reserve(usage).max(relief) > 0 && self.free() < self.bytes / RESERVE_FRACTION;
         Measurement { used: usage.memory, room, is_reserved }
     }

@@ -37,11 +37,11 @@ impl Reports {
 }
 
 fn to_wire(shard: u64, room: Room) -> ShardRoom {
-    ShardRoom { shard, bytes: room.bytes, overdraft_bytes: room.overdraft_bytes, cause: room.cause.code() }
+    ShardRoom { shard, bytes: room.bytes, overdraft_bytes: room.overdraft_bytes, cause: room.cause.code(), store: room.store }
 }
 
 fn from_wire(room: &ShardRoom) -> Room {
-    Room { bytes: room.bytes, overdraft_bytes: room.overdraft_bytes, cause: MemoryCause::from_code(room.cause.into()) }
+    Room { bytes: room.bytes, overdraft_bytes: room.overdraft_bytes, cause: MemoryCause::from_code(room.cause.into()), store: room.store }
 }
 
 /// Whether series are about to move to the shards of a new generation, or are doing so.

@@ -86,7 +86,7 @@ fn the_samples_of_a_large_workspace_do_not_take_the_room_of_a_small_one() {
 #[test]
 fn with_lowered_memory_the_largest_workspace_is_refused_and_the_others_are_not() {
     let mut node = Node::started_with(&[labels(2 * POOL), labels(POOL / 2), labels(POOL / 100), labels(0)]);
-    assert_eq!(node.room(0), Room { bytes: 0, overdraft_bytes: 0, cause: MemoryCause::Overrun });
+    assert_eq!(node.room(0), Room { bytes: 0, overdraft_bytes: 0, cause: MemoryCause::Overrun, store: 0 });
     assert!((1..4).all(|at| node.room(at).bytes == POOL / 16));
     assert!(node.fill(2, |room| room.bytes) <= POOL / 16);
     assert_eq!(node.room(2).cause, MemoryCause::LargerWorkspace);
@@ -123,7 +123,7 @@ fn the_series_that_a_replica_brings_to_the_node_are_not_overdrawn() {
 
 #[tokio::test(start_paused = true)]
 async fn the_least_room_of_a_shard_counts_until_its_node_stops_reporting() {
-    let room = |shard, bytes| ShardRoom { shard, bytes, overdraft_bytes: bytes + 5, cause: u32::from(bytes < 50) };
+    let room = |shard, bytes| ShardRoom { shard, bytes, overdraft_bytes: bytes + 5, cause: u32::from(bytes < 50), store: bytes };
     let mut reports = Reports::default();
     reports.record(1, vec![room(4, 10), room(5, 90)]);
     tokio::time::sleep(Duration::from_secs(6)).await;

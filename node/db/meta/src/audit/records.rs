@@ -4,19 +4,25 @@
 //! itself until it is no larger than the other callers. Among that caller's records, the oldest of the largest source goes. A source is
 //! one action of one session, web identity or address.
 
+use super::packed::PackedEntry;
 use super::{Entry, Filter, PAGE_MAX, RECORDS_MAX};
-use auth::audit::{Class, Record, STATUS_UNKNOWN};
+use auth::audit::{Class, Record};
 use auth::{Action, Arn};
 use model::Timestamp;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::de::{SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::ops::Bound;
 
 /// Bytes of JSON that the records of changes may have. The log must fit into one object of a backup.
 const CHANGE_BYTES_MAX: u64 = 64 << 20;
+/// The memory of a record in the maps and indexes, without its packed text.
+const INDEXED_BYTES: u64 = 220;
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+/// A record in a checkpoint.
+#[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Stored {
     /// The time from which its retention counts.
@@ -31,7 +37,9 @@ pub(super) struct Records {
     /// The retention setting of each store.
     retentions_ms: BTreeMap<u64, i64>,
     #[serde(serialize_with = "values")]
-    stored: BTreeMap<u64, Stored>,
+    stored: BTreeMap<u64, (Timestamp, PackedEntry)>,
+    #[serde(skip)]
+    memory_bytes: u64,
     #[serde(skip)]
     by_request: BTreeMap<[u8; 16], u64>,
     #[serde(skip)]
@@ -44,7 +52,31 @@ pub(super) struct Records {
 #[serde(deny_unknown_fields)]
 struct Checkpoint {
     retentions_ms: BTreeMap<u64, i64>,
-    stored: Vec<Stored>,
+    #[serde(deserialize_with = "pack")]
+    stored: Records,
+}
+
+/// Packs each record as it is read, because all of them together would take several times the memory.
+fn pack<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Records, D::Error> {
+    struct Packer;
+
+    impl<'de> Visitor<'de> for Packer {
+        type Value = Records;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a list of audit records")
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Records, A::Error> {
+            let mut records = Records::default();
+            while let Some(stored) = list.next_element()? {
+                records.insert(stored);
+            }
+            Ok(records)
+        }
+    }
+
+    deserializer.deserialize_seq(Packer)
 }
 
 /// Some records and their total weight.
@@ -58,22 +90,21 @@ type Callers = Share<BTreeMap<Option<Arn>, Sources>>;
 type Sources = Share<BTreeMap<(String, Action), Numbers>>;
 type Numbers = Share<BTreeSet<u64>>;
 
-fn values<S: Serializer>(stored: &BTreeMap<u64, Stored>, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(stored.values())
+fn values<S: Serializer>(stored: &BTreeMap<u64, (Timestamp, PackedEntry)>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(stored.iter().map(|(number, (from_ms, packed))| Stored { from_ms: *from_ms, entry: packed.unpack(*number) }))
 }
 
 impl From<Checkpoint> for Records {
     fn from(Checkpoint { retentions_ms, stored }: Checkpoint) -> Self {
-        let mut records = Self { retentions_ms, ..Self::default() };
-        stored.into_iter().for_each(|stored| records.insert(stored));
-        records
+        Self { retentions_ms, ..stored }
     }
 }
 
 impl FromIterator<Entry> for Records {
     fn from_iter<I: IntoIterator<Item = Entry>>(entries: I) -> Self {
-        let stored = entries.into_iter().map(|entry| Stored { from_ms: entry.record.time, entry }).collect();
-        Self::from(Checkpoint { retentions_ms: BTreeMap::new(), stored })
+        let mut records = Self::default();
+        entries.into_iter().for_each(|entry| records.insert(Stored { from_ms: entry.record.time, entry }));
+        records
     }
 }
 
@@ -81,7 +112,7 @@ impl Records {
     /// Adds a record under the next number, or completes the one of its request. Its retention starts no earlier than `earliest_ms`.
     pub(super) fn put(&mut self, store: u64, record: Record, earliest_ms: Timestamp, appended: &mut u64) {
         let number = match self.by_request.get(&record.request_id.0).copied() {
-            Some(number) if self.stored.get(&number).is_some_and(|known| known.entry.record.status != STATUS_UNKNOWN) => return,
+            Some(number) if self.stored.get(&number).is_some_and(|(_, known)| known.is_complete) => return,
             Some(number) => {
                 self.remove(number);
                 number
@@ -129,14 +160,19 @@ impl Records {
         self.classes.get(&Class::Change).map_or(0, |callers| callers.weight)
     }
 
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.memory_bytes
+    }
+
     pub(super) fn read(&self, filter: &Filter) -> Vec<Entry> {
         let range = (filter.after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        let found = self.stored.range(range).map(|(_, stored)| &stored.entry).filter(|entry| filter.takes(entry));
+        let candidates = self.stored.range(range).filter(|(_, (_, packed))| packed.may_match(filter));
+        let found = candidates.map(|(number, (_, packed))| packed.unpack(*number)).filter(|entry| filter.takes(entry));
         let limit = filter.limit.min(PAGE_MAX);
         if filter.after.is_some() {
-            return found.take(limit).cloned().collect();
+            return found.take(limit).collect();
         }
-        let mut newest: Vec<Entry> = found.rev().take(limit).cloned().collect();
+        let mut newest: Vec<Entry> = found.rev().take(limit).collect();
         newest.reverse();
         newest
     }
@@ -153,11 +189,15 @@ impl Records {
         numbers.parts.insert(number);
         self.by_request.insert(record.request_id.0, number);
         self.by_age.insert((stored.from_ms, number));
-        self.stored.insert(number, stored);
+        let packed = PackedEntry::new(stored.entry.store, stored.entry.record);
+        self.memory_bytes += INDEXED_BYTES + packed.heap_bytes();
+        self.stored.insert(number, (stored.from_ms, packed));
     }
 
     fn remove(&mut self, number: u64) {
-        let Some(Stored { from_ms, entry: Entry { record, .. } }) = self.stored.remove(&number) else { return };
+        let Some((from_ms, packed)) = self.stored.remove(&number) else { return };
+        self.memory_bytes -= INDEXED_BYTES + packed.heap_bytes();
+        let record = packed.unpack(number).record;
         self.by_request.remove(&record.request_id.0);
         self.by_age.remove(&(from_ms, number));
         let weight = weight(&record);

@@ -6,6 +6,7 @@ use crate::state::{Delta, MetaState};
 use crate::usage::UsageLog;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use std::io::{self, Write};
 
 const VERSION: u8 = 2;
 
@@ -81,17 +82,31 @@ compile_once!(MetaCommand, MetaResponse, MetaState, Delta);
 pub struct Checkpoint(pub MetaState, pub AuditLog, #[serde(default)] pub UsageLog);
 
 impl Checkpoint {
-    /// Encodes a checkpoint. Empty usage is left out, so that binaries whose feature level has no usage can read it.
-    #[must_use]
-    pub fn encode(state: &MetaState, audit: &AuditLog, usage: &UsageLog) -> Bytes {
-        if usage.is_empty() { encode(&(state, audit)) } else { encode(&(state, audit, usage)) }
+    /// Writes it. Empty usage is left out, so that binaries whose feature level has no usage can read it.
+    ///
+    /// # Errors
+    /// Those of `out`.
+    pub fn write(&self, out: &mut dyn Write) -> io::Result<()> {
+        let Self(state, audit, usage) = self;
+        let mut out = io::BufWriter::new(out);
+        out.write_all(&[VERSION])?;
+        if usage.is_empty() {
+            serde_json::to_writer(&mut out, &(state, audit))?;
+        } else {
+            serde_json::to_writer(&mut out, &(state, audit, usage))?;
+        }
+        out.flush()
     }
 
-    /// Decodes what [`Self::encode`] wrote.
+    /// Reads what [`Self::write`] wrote.
     ///
     /// # Errors
     /// See [`DecodeError`].
-    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        decode(bytes)
+    pub fn read(input: &mut dyn io::Read) -> Result<Self, DecodeError> {
+        let mut version = [0];
+        match input.read_exact(&mut version).ok().map(|()| version[0]) {
+            Some(VERSION) => Ok(serde_json::from_reader(io::BufReader::new(input))?),
+            other => Err(DecodeError::Version(other)),
+        }
     }
 }

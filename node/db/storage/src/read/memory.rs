@@ -14,6 +14,7 @@ use super::downloads::Downloads;
 use super::fragment_service::ReadError;
 use super::scatter::attempt_deadline;
 use crate::metrics;
+use base::memory::{Charge, Class, NodeMemory};
 use base::task::Evaluation;
 use futures::future::BoxFuture;
 use ledger::{Capacity, Event, Key, Ledger};
@@ -42,7 +43,9 @@ pub struct QueryMemory(Arc<Pool>);
 
 #[derive(Debug)]
 struct Pool {
-    capacity: Capacity,
+    /// The size of the general pool, for threads that take no lock.
+    claim_bytes_max: AtomicU64,
+    charge: Charge,
     next_sequence: AtomicU64,
     state: Mutex<PoolState>,
 }
@@ -91,25 +94,47 @@ impl Pool {
                 Event::Preempted => signal.abort(signal.granted_bytes.load(Ordering::SeqCst), "preempted"),
             }
         }
+        self.charge.set(state.ledger.used_bytes());
         metrics::set_query_memory(state.ledger.used_bytes(), state.ledger.waiting());
         result
     }
 }
 
 impl QueryMemory {
-    /// Creates a budget of this many bytes.
+    /// Creates the budget of a node.
     #[must_use]
-    pub fn new(budget_bytes: u64) -> Self {
+    pub fn new(memory: &NodeMemory) -> Self {
+        let budget_bytes = memory.ceiling(Class::Reads);
         metrics::set_query_memory_limit(budget_bytes);
         let capacity = Capacity::of(budget_bytes);
         let state = Mutex::new(PoolState { ledger: Ledger::new(capacity), signals: BTreeMap::new() });
-        Self(Arc::new(Pool { capacity, next_sequence: AtomicU64::new(0), state }))
+        let charge = memory.charge(Class::Reads);
+        Self(Arc::new(Pool { claim_bytes_max: capacity.general.into(), charge, next_sequence: AtomicU64::new(0), state }))
+    }
+
+    /// Adapts the budget to what the rest of the node holds. A read that no longer fits starts again.
+    pub(crate) fn follow_node(&self) {
+        let memory = self.0.charge.memory();
+        let budget_bytes = memory.lasting_limit(Class::Reads);
+        let available_bytes = memory.limit(Class::Reads).min(budget_bytes);
+        metrics::set_query_memory_limit(budget_bytes);
+        self.0.update(|state| {
+            for signal in state.ledger.resize(budget_bytes, available_bytes).iter().filter_map(|victim| state.signals.get(victim)) {
+                signal.abort(signal.granted_bytes.load(Ordering::SeqCst), "node_full");
+            }
+            self.0.claim_bytes_max.store(state.ledger.capacity().general, Ordering::Relaxed);
+        });
+    }
+
+    /// Whether a read waits for memory.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.0.state.lock().ledger.waiting() > 0
     }
 
     /// Returns the most bytes that one reader may hold.
     #[must_use]
     pub fn claim_bytes_max(&self) -> u64 {
-        self.0.capacity.general
+        self.0.claim_bytes_max.load(Ordering::Relaxed)
     }
 
     /// Notes whether the process is close to its memory limit. While it is, only the reserve is used, and each call aborts the largest
@@ -160,7 +185,7 @@ impl Admission {
     /// Whether an attempt has shown that the request is too large for the reserve.
     #[must_use]
     pub fn is_large(&self) -> bool {
-        self.start_bytes.load(Ordering::SeqCst) > self.pool.capacity.of_reserve(self.ticket.is_rule).0
+        self.start_bytes.load(Ordering::SeqCst) > self.pool.state.lock().ledger.capacity().of_reserve(self.ticket.is_rule).0
     }
 
     /// Starts an attempt. The first does not wait. The caller must have dropped the previous claim. Dropping the future leaves the queue.
@@ -279,7 +304,7 @@ impl Claim {
     /// The most bytes that the claim may hold.
     #[must_use]
     pub fn bytes_max(&self) -> u64 {
-        self.0.pool.capacity.general
+        self.0.pool.claim_bytes_max.load(Ordering::Relaxed)
     }
 
     /// The claim as a `promql` budget charges it.
@@ -354,7 +379,7 @@ impl Claim {
 impl Account {
     /// Grows the claim to at least `bytes`, or aborts it.
     fn cover(&self, bytes: u64) -> Result<(), EvalError> {
-        let (signal, capacity) = (&self.signal, self.pool.capacity);
+        let signal = &self.signal;
         let is_covered = || bytes <= signal.granted_bytes.load(Ordering::SeqCst);
         if is_covered() {
             return Ok(());
@@ -363,6 +388,7 @@ impl Account {
             if is_covered() {
                 return Ok(());
             }
+            let capacity = ledger.capacity();
             let padded = (bytes + bytes / 16 + GROWTH_BYTES_MIN).min(capacity.general);
             let Some(granted) = [padded, bytes].into_iter().find(|bytes| ledger.grow(self.key, *bytes)) else {
                 ledger.abort(self.key);
@@ -377,7 +403,7 @@ impl Account {
 
 impl SharedMemory for Account {
     fn charge(&self, bytes: u64) -> Result<(), EvalError> {
-        let limit_bytes = self.pool.capacity.general;
+        let limit_bytes = self.pool.claim_bytes_max.load(Ordering::Relaxed);
         let add = |used: u64| used.checked_add(bytes).filter(|total| *total <= limit_bytes);
         let before = self.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
         let before = before.map_err(|_| EvalError::TooManyBytes { limit_bytes })?;
@@ -417,5 +443,9 @@ impl From<QueryTicket> for Ticket {
 /// Returns what follows the text of an error to name the setting that caused it.
 #[must_use]
 pub fn setting_hint(error: &EvalError) -> &'static str {
-    if matches!(error, EvalError::TooManyBytes { .. }) { ", the most that --query.memory allows one query" } else { "" }
+    if matches!(error, EvalError::TooManyBytes { .. }) {
+        ", the most that --query.memory allows one query beside the series of the node"
+    } else {
+        ""
+    }
 }

@@ -34,6 +34,8 @@ const REPORTED_FOR: Duration = Duration::from_secs(150);
 const REPORTED_MAX: usize = 8;
 /// Imports wait unless the room is at least one in this many of the bytes in use. The rest is for live writes.
 const IMPORT_MARGIN: u64 = 16;
+/// Idle series are evicted once the room is less than one in this many of the bytes in use. The rest must last until they have left.
+const EVICTION_MARGIN: u64 = 4;
 /// How long backlogs wait for a checkpoint and an eviction to make room. The current samples of their senders wait behind them.
 const BACKLOG_WAIT: Duration = Duration::from_secs(60);
 /// A head of this size takes no new series before its first measurement, as after a restart.
@@ -52,6 +54,8 @@ pub struct Room {
     pub overdraft_bytes: u64,
     /// Why there is no more.
     pub cause: MemoryCause,
+    /// The store that has this room, or 0 if it is not known.
+    pub store: u64,
 }
 
 impl Room {
@@ -171,6 +175,11 @@ impl Allowance {
         let mut grants = self.grants.lock();
         let room = grants.room();
         grants.measured.used.bytes().saturating_add(room.bytes.max(room.overdraft_bytes))
+    }
+
+    /// The store of the replica with the least room, or 0.
+    pub(super) fn fullest_store(&self) -> u64 {
+        self.grants.lock().room().store
     }
 
     /// Records the least room that a follower has.
@@ -344,6 +353,9 @@ impl Allowance {
 
     /// Whether idle series should leave the head, because new ones are refused or soon will be.
     pub(super) fn wants_eviction(&self) -> bool {
-        !self.has_room_for_imports() || (self.is_refusing_early() && self.findings().has_idle_series)
+        let mut grants = self.grants.lock();
+        let is_near_limit = grants.room().bytes < grants.measured.used.bytes() / EVICTION_MARGIN;
+        drop(grants);
+        !self.has_room_for_imports() || ((is_near_limit || self.is_refusing_early()) && self.findings().has_idle_series)
     }
 }

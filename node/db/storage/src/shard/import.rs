@@ -26,7 +26,7 @@ pub async fn submit(node: &StorageHandle, local: &LocalShard, part: QueuedWrite)
     }
     let adds_no_series = part.is_backlog && local.allowance.refuses_backlog_series();
     if !part.is_restore && !adds_no_series && !local.allowance.has_room_for_imports() {
-        return Outcome::Unavailable("the workspace has used its fair share of the memory for series (--storage.memory)".to_owned());
+        return Outcome::Unavailable("the workspace has used its fair share of the memory for series".to_owned());
     }
     // Applying the batch may read any day, to find the newest sample of a series, and damage would halt this replica.
     if local.shard.damaged_days().iter().any(|(_, has_samples)| *has_samples) {

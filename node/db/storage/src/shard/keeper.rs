@@ -1,5 +1,6 @@
 //! Writes checkpoints when they are due, one per eight cores at a time, and lets the log go behind them.
 
+use super::heads::HeadKeeper;
 use super::{LocalShard, damage, import};
 use crate::StorageHandle;
 use crate::meta_machine::MetaMachine;
@@ -44,6 +45,7 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
         let mut rounds = base::ticks::interval(ROUND);
         let (mut cpu, mut background_errors, mut shown) = (CpuShare::default(), 0, BTreeMap::new());
         let mut silences = BTreeMap::<ShardId, Silence>::new();
+        let mut heads = HeadKeeper::default();
         loop {
             rounds.tick().await;
             if let Some(error) = node.db().failed_commit() {
@@ -70,7 +72,7 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
             if let Some(local) = import::due_checkpoint(&node, |local| is_free(&local.shard, &local.workspace, &node.keys().seal)) {
                 checkpoint(&local).await;
             }
-            keep_heads_within(&node).await;
+            heads.keep_within(&node).await;
             keep_log_short(&node).await;
             keep_start_short(&node).await;
             node.cluster().groups().give_up_interrupted().await;
@@ -115,27 +117,6 @@ async fn checkpoint_all(node: &StorageHandle, shards: Vec<Arc<LocalShard>>) {
 /// missing when that is here: the others do not wait for them.
 fn is_free(shard: &Shard, workspace: &WorkspaceId, seal: &Seal) -> bool {
     !shard.is_writing_parts() && seal.serves_workspace(workspace)
-}
-
-/// When all heads together fill their share, checkpoints the replica that frees most; if no checkpoint can free anything, no new series
-/// are taken until the heads shrink.
-async fn keep_heads_within(node: &StorageHandle) {
-    let heads = || node.shards().all().iter().map(|local| local.shard.head_bytes()).sum::<u64>();
-    let mut bytes = heads();
-    if bytes >= node.cluster().shares().heads {
-        let shards = node.shards().all();
-        // Not only what is free: rewrites of a shard may follow one another for long, and its head would grow all the while.
-        let can_flush = |l: &&Arc<LocalShard>| l.shard.is_worth_flushing() && node.keys().seal.serves_workspace(&l.workspace);
-        let fullest = shards.iter().filter(can_flush).max_by_key(|l| l.shard.head_bytes());
-        if let Some(fullest) = fullest {
-            checkpoint(fullest).await;
-            bytes = heads();
-        }
-    }
-    base::metrics::set_memory_used("heads", bytes);
-    if node.head_room().look(bytes, node.cluster().shares().heads) {
-        tracing::warn!(is_full = !node.head_room().is_left(), bytes, share = node.cluster().shares().heads, "memory for new series");
-    }
 }
 
 /// When all logs together are too long, checkpoints the replica with most log since its last one, and keeps no more for replicas elsewhere that

@@ -313,7 +313,7 @@ impl Runner {
             // Until the log is replayed, the head lacks existing series and their memory.
             Admission::Defer
         } else {
-            allowance.admit(shard, part, now_ms, self.head_room.is_left())
+            self.name_fullest_node(allowance.admit(shard, part, now_ms, self.head_room.is_left()))
         };
         let taken = match &admission {
             Admission::Admit => part.new,
@@ -323,6 +323,16 @@ impl Runner {
         self.head_room.take(taken.count + taken.continuing);
         admitted.count += taken.count;
         admitted.bytes += taken.bytes;
+        admission
+    }
+
+    /// The replica with the least room limits the shard, and its node may be smaller than the others.
+    fn name_fullest_node(&self, mut admission: Admission) -> Admission {
+        if let Admission::Reject(rejection) = &mut admission
+            && let Some(store) = self.meta.get().stores.get(&self.local.allowance.fullest_store())
+        {
+            rejection.growth = format!("The node with the least room is {:?}. {}", store.report.name, rejection.growth);
+        }
         admission
     }
 

@@ -224,6 +224,11 @@ fn read(reader: &mut Reader<'_>) -> Config {
         backup: super::backup::read(reader, &aws),
         cold: super::cold::read(reader, &aws),
         aws,
+        memory: super::MemoryConfig {
+            limit_bytes: reader.machine.memory_bytes,
+            is_storage_set: reader.origin(&s::STORAGE_MEMORY) != Origin::Default,
+            is_query_set: reader.origin(&s::QUERY_MEMORY) != Origin::Default,
+        },
         replacement: None,
         log: LogConfig { level: reader.read(&s::LOG_LEVEL, LogLevel::parse), format: reader.read(&s::LOG_FORMAT, LogFormat::parse) },
         tracing: super::spans::read(reader),

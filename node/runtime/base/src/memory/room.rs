@@ -23,12 +23,6 @@ impl HeadRoom {
         (self.0.swap(left, Ordering::Relaxed) > 0) != (left > 0)
     }
 
-    /// The bytes that the heads leave free.
-    #[must_use]
-    pub fn left_bytes(&self) -> u64 {
-        u64::try_from(self.0.load(Ordering::Relaxed)).unwrap_or(0)
-    }
-
     /// Whether another series may come.
     #[must_use]
     pub fn is_left(&self) -> bool {

@@ -36,7 +36,7 @@ fn written_at_once(result: QueryResult, limit: Option<usize>) -> String {
 }
 
 async fn response_of(result: QueryResult, limit: Option<usize>, extras: Extras) -> Response {
-    let memory = QueryMemory::new(1 << 30);
+    let memory = QueryMemory::new(&base::memory::NodeMemory::with_limits(1 << 30));
     let claim = memory.admit(memory.ticket(0, 1, false)).pinned(0).unwrap();
     respond(result, limit, extras, &Lane::for_queries(), claim, Duration::from_secs(60)).await.unwrap()
 }

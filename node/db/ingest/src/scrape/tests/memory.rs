@@ -4,9 +4,9 @@ use proptest::prelude::*;
 
 const POOL_BYTES: usize = 256 << 10;
 
-fn charged_target(pool: &Arc<ScrapeMemory>) -> Target {
+fn charged_target(pool: &NodeMemory) -> Target {
     let mut target = Target::new(SampleRules::default());
-    target.series.memory = Arc::new(TargetMemory::new(Arc::clone(pool)));
+    target.series.memory = Arc::new(TargetMemory::new(pool));
     target
 }
 
@@ -16,11 +16,16 @@ fn body(numbers: std::ops::Range<usize>) -> String {
 
 #[test]
 fn c16_a_target_that_does_not_fit_is_down_ends_its_series_and_gives_its_memory_back() {
-    let pool = Arc::new(ScrapeMemory::new(POOL_BYTES as u64));
+    let pool = NodeMemory::with_limits(POOL_BYTES as u64);
     let mut target = charged_target(&pool);
     target.text(&body(0..1000));
     let (batch, error) = target.scrape(body(0..5000), Protocol::Text0);
-    assert!(error.unwrap().without_body().ends_with("(262144 bytes for all targets); reduce its series, or raise --storage.memory"));
+    assert!(
+        error
+            .unwrap()
+            .without_body()
+            .ends_with("(262144 bytes for all targets); reduce its series, or raise the node's memory, or --storage.memory if that is set")
+    );
     assert!(reports(&batch).starts_with("0 "));
     assert_eq!(samples(&batch).iter().filter(|line| line.contains("stale")).count(), 1000);
     target.error(&body(0..5000));
@@ -56,7 +61,7 @@ proptest! {
     fn c16_targets_stay_within_the_pool_and_only_one_that_changes_is_refused(
         scrapes in vec((0..6usize, prop::option::of((0..2000usize, 0..2000usize))), 1..40),
     ) {
-        let pool = Arc::new(ScrapeMemory::new(POOL_BYTES as u64));
+        let pool = NodeMemory::with_limits(POOL_BYTES as u64);
         let mut targets: Vec<Target> = (0..6).map(|_| charged_target(&pool)).collect();
         let mut bodies = vec![String::new(); targets.len()];
         let mut are_up = vec![true; targets.len()];

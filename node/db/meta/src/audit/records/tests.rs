@@ -4,7 +4,7 @@ use crate::clock::ClockState;
 use crate::command::{AuditCommand, decode, encode};
 use crate::{MetaState, testing};
 use auth::Home;
-use auth::audit::RequestId;
+use auth::audit::{RequestId, STATUS_UNKNOWN};
 
 const DAY: i64 = 86_400_000;
 const T0: i64 = 20_500 * DAY;
@@ -101,6 +101,61 @@ fn a_flood_of_changes_displaces_neither_other_callers_nor_other_actions_of_its_o
     let removed = records.trim_to(Class::Change, 100_000);
     assert!((99_000..=100_000).contains(&records.change_bytes()));
     assert_eq!(records.stored.keys().take(3).copied().collect::<Vec<_>>(), [1, 2, 3 + removed]);
+}
+
+/// A change of a rule file by one of ten users.
+fn upload(id: u64) -> Record {
+    let (home, random) = (Home::default(), xxhash_rust::xxh3::xxh3_128(&id.to_le_bytes()));
+    let mut record = record(id, home.user(&format!("deployer-{}", id % 10)), Action::PutRuleGroupsNamespace);
+    let (workspace, name) = (format!("ws-{}", RequestId(random.to_le_bytes())), format!("team-{}", id % 100));
+    record.time += i64::try_from(id).unwrap() * 60_001;
+    record.who.access_key_id = auth::id::Id::parse("AKIAIOSFODNN7EXAMPLE");
+    record.source_ip = Some([10, 0, 3, id as u8].into());
+    record.resource = Some(format!("arn:aws:aps:us-east-1:000000000000:rulegroupsnamespace/{workspace}/{name}").parse().unwrap());
+    record.decision.policy = Some("deploy-rules".to_owned());
+    record.usage.bytes = random as u64 % 100_000;
+    record.details.command = Some("PUT /workspaces/{workspaceId}/rulegroupsnamespaces/{name}".to_owned());
+    record.details.add_target("namespace", &name);
+    record
+}
+
+#[test]
+fn c16_a_full_log_takes_at_most_64_mib() {
+    let mut log = AuditLog::default();
+    log.put(put((0..1000).map(upload).collect()), &state());
+    let records = 1000 * CHANGE_BYTES_MAX / log.change_bytes() + 3 * RECORDS_MAX as u64;
+    assert!(log.memory_bytes() * records / 1000 <= 64 << 20, "{records} records of {} bytes", log.memory_bytes() / 1000);
+    log.put(Put { safe_ms: T0 + 999 * DAY, ..put(Vec::new()) }, &state());
+    assert_eq!(log.memory_bytes(), 0);
+}
+
+proptest::proptest! {
+    #[test]
+    fn a_read_finds_what_a_plain_list_has(
+        denied in proptest::collection::vec(proptest::bool::ANY, 1..30),
+        wanted in proptest::collection::vec(proptest::option::of(0..30_u64), 5),
+    ) {
+        let entry_of = |(number, is_denied): (u64, &bool)| {
+            let mut record = upload(number);
+            record.decision.is_allowed = !is_denied;
+            record.action = [Action::PutRuleGroupsNamespace, Action::ListWorkspaces][number as usize % 2];
+            Entry { number, store: 1, record }
+        };
+        let (entries, mut log): (Vec<Entry>, _) = ((1..).zip(&denied).map(entry_of).collect(), AuditLog::default());
+        log.put(put(entries.iter().map(|entry| entry.record.clone()).collect()), &state());
+        let like = |field: usize| wanted[field].map(|number| entry_of((number, &(number % 3 == 0))).record);
+        let filter = Filter {
+            start_ms: like(0).map(|record| record.time),
+            end_ms: like(1).map(|record| record.time),
+            principal: like(2).and_then(|record| Some(record.who.principal?.to_string())),
+            action: like(3).map(|record| record.action.as_str().to_uppercase()),
+            is_allowed: like(4).map(|record| record.decision.is_allowed),
+            after: None,
+            limit: PAGE_MAX,
+        };
+        let expected: Vec<Entry> = entries.into_iter().filter(|entry| filter.takes(entry)).collect();
+        proptest::prop_assert_eq!(decode::<AuditLog>(&encode(&log)).unwrap().read(&filter), expected);
+    }
 }
 
 #[test]

@@ -103,12 +103,27 @@ pub(super) struct Ledger {
     reserve_bytes: u64,
     waiting: usize,
     next_id: u64,
+    /// The part of the general pool that other work of the node holds for the moment.
+    lent_bytes: u64,
     is_node_full: bool,
 }
 
 impl Ledger {
     pub(super) fn new(capacity: Capacity) -> Self {
-        Self { capacity, entries: BTreeMap::new(), general_bytes: 0, reserve_bytes: 0, waiting: 0, next_id: 0, is_node_full: false }
+        Self {
+            capacity,
+            entries: BTreeMap::new(),
+            general_bytes: 0,
+            reserve_bytes: 0,
+            waiting: 0,
+            next_id: 0,
+            lent_bytes: 0,
+            is_node_full: false,
+        }
+    }
+
+    pub(super) fn capacity(&self) -> Capacity {
+        self.capacity
     }
 
     pub(super) fn used_bytes(&self) -> u64 {
@@ -171,6 +186,18 @@ impl Ledger {
         Some(victim)
     }
 
+    /// Sets the budget, and how much of it is available now. The reserve stays. If that is less than before, or some of it is lent, aborts
+    /// and returns the youngest claims that do not fit.
+    pub(super) fn resize(&mut self, budget_bytes: u64, available_bytes: u64) -> Vec<Key> {
+        let general = budget_bytes.saturating_sub(self.capacity.reserve);
+        let has_shrunk = general < std::mem::replace(&mut self.capacity.general, general);
+        self.lent_bytes = (budget_bytes - available_bytes).min(general);
+        self.entries.values_mut().filter(|entry| entry.state == State::Waiting).for_each(|entry| entry.bytes = entry.bytes.min(general));
+        let victims = if has_shrunk || self.lent_bytes > 0 { self.victims_for(0, None).0 } else { Vec::new() };
+        victims.iter().for_each(|victim| self.abort(*victim));
+        victims
+    }
+
     /// Grants memory to waiting claims, oldest first, and preempts younger claims for the oldest.
     pub(super) fn schedule(&mut self) -> Vec<(Key, Event)> {
         let mut events = Vec::new();
@@ -224,7 +251,7 @@ impl Ledger {
                 !is_overtaking && total - oldest.general_bytes() <= self.capacity.general / 2
             }
         };
-        is_allowed && total <= self.capacity.general && !self.is_node_full
+        is_allowed && total + self.lent_bytes <= self.capacity.general && !self.is_node_full
     }
 
     /// Returns the claims of older requests that compete for the general pool, oldest first.
@@ -238,19 +265,25 @@ impl Ledger {
         if self.older_than(key.0).next().is_some() {
             return Vec::new();
         }
+        let (victims, missing_bytes) = self.victims_for(bytes, Some(key.0));
+        if missing_bytes > 0 {
+            return Vec::new();
+        }
+        victims.iter().for_each(|victim| self.abort(*victim));
+        victims
+    }
+
+    /// Returns the youngest claims whose end makes room for `bytes`, and what is still missing then. All are younger than `ticket`.
+    fn victims_for(&self, bytes: u64, ticket: Option<Ticket>) -> (Vec<Key>, u64) {
         let releasing: u64 = self.entries.values().filter(|entry| entry.state == State::Aborted).map(Entry::general_bytes).sum();
-        let mut missing = (self.general_bytes - releasing + bytes).saturating_sub(self.capacity.general);
+        let mut missing = (self.general_bytes - releasing + self.lent_bytes + bytes).saturating_sub(self.capacity.general);
         let mut victims = Vec::new();
-        for (younger, entry) in self.entries.iter().rev().take_while(|(other, _)| other.0 > key.0) {
+        for (younger, entry) in self.entries.iter().rev().take_while(|(other, _)| Some(other.0) > ticket) {
             if missing > 0 && entry.state == State::Running && entry.general_bytes() > 0 {
                 missing = missing.saturating_sub(entry.bytes);
                 victims.push(*younger);
             }
         }
-        if missing > 0 {
-            return Vec::new();
-        }
-        victims.iter().for_each(|victim| self.abort(*victim));
-        victims
+        (victims, missing)
     }
 }

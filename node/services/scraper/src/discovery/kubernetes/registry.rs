@@ -21,6 +21,8 @@ pub(super) const SEPARATE_WATCHES_MAX: usize = 64;
 pub(super) const ENTRY_WATCHES_MAX: usize = 192;
 /// Objects in all watches of tenants on one node.
 const TENANT_OBJECTS_MAX: usize = 250_000;
+/// The memory of an ordinary pod with its target groups.
+const OBJECT_BYTES: u64 = 4 << 10;
 /// Changes within this time after the first one result in one list.
 const DEBOUNCE: Duration = Duration::from_millis(500);
 
@@ -54,6 +56,12 @@ impl Watches {
             tenant_watches: Limit::new("Kubernetes watches of tenants on one node", watches_max),
             tenant_objects: Limit::new("Kubernetes objects that tenants watch on one node", objects_max),
         }
+    }
+
+    /// Estimates the memory of the watched objects, and of the groups of targets that are made from them.
+    pub(crate) fn bytes(&self) -> u64 {
+        let watches: Vec<_> = self.running.lock().watches.values().filter_map(Weak::upgrade).collect();
+        watches.iter().map(|watch| watch.own_objects() as u64 * OBJECT_BYTES).sum()
     }
 
     pub(super) fn connection(&self, api: &KubernetesApi) -> Arc<Connection> {

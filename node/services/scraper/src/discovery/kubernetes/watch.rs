@@ -89,7 +89,7 @@ impl Limit {
 pub(super) struct Watch {
     pub(super) state: watch::Receiver<State>,
     _task: AbortOnDropHandle<()>,
-    _slot: Option<Slot>,
+    slot: Option<Slot>,
 }
 
 /// A connection to the API server, counted in the metric and against a limit.
@@ -109,7 +109,12 @@ impl Watch {
     pub(super) fn start(connection: Arc<Connection>, query: Query, limits: Option<(&Limit, &Limit)>) -> Result<Self, KubernetesError> {
         let (sender, state) = watch::channel(State::default());
         let (task, slot) = Task::new(connection, query, sender, limits)?;
-        Ok(Self { state, _task: spawn(task.run()), _slot: Some(slot) })
+        Ok(Self { state, _task: spawn(task.run()), slot: Some(slot) })
+    }
+
+    /// The number of its objects, unless it shares them with a watch of all namespaces.
+    pub(super) fn own_objects(&self) -> usize {
+        self.state.borrow().objects.as_ref().filter(|_| self.slot.is_some()).map_or(0, |objects| objects.len())
     }
 
     /// Starts a watch of one namespace that reads `all`, the same watch for all namespaces, and so needs no connection. If the account
@@ -127,7 +132,7 @@ impl Watch {
                 tokio::time::sleep(BACKOFF.nth(failures)).await;
             }
         };
-        Self { state, _task: spawn(run), _slot: None }
+        Self { state, _task: spawn(run), slot: None }
     }
 }
 

@@ -69,6 +69,23 @@ fn a_full_node_aborts_the_largest_read_and_serves_small_ones_until_it_has_memory
     assert_eq!(ledger.schedule(), [(again, Event::Granted)]);
 }
 
+#[test]
+fn reads_yield_to_the_rest_of_the_node_and_wait_only_for_what_comes_back() {
+    let mut ledger = ledger();
+    let [older, younger] = [1, 2].map(|sequence| running(&mut ledger, ticket(sequence), 300).unwrap());
+    assert_eq!(ledger.resize(BUDGET, BUDGET), []);
+    assert_eq!(ledger.resize(BUDGET, 500), [younger]);
+    ledger.leave(younger);
+    assert!(!ledger.grow(older, 401) && running(&mut ledger, ticket(3), 10).is_some());
+    ledger.leave(older);
+    let waiter = ledger.enter(ticket(2), 800);
+    assert_eq!(ledger.schedule(), []);
+    // State has taken the memory for good, so the waiter gets what is left.
+    assert_eq!(ledger.resize(500, 500), []);
+    assert_eq!(ledger.schedule(), [(waiter, Event::Granted)]);
+    assert_eq!(ledger.used_bytes(), 410);
+}
+
 /// The work of a query on one node.
 #[derive(Clone, Debug, Default)]
 struct Part {
@@ -192,6 +209,7 @@ proptest! {
     fn c16_queries_across_nodes_all_finish_within_the_budget_in_any_interleaving(
         mut queries in queries(),
         choices in prop::collection::vec(0..1000_usize, 1..200),
+        loans in prop::collection::vec(0..BUDGET, 0..100),
     ) {
         let mut model = Model { nodes: (0..NODES).map(|_| ledger()).collect() };
         let count = queries.len();
@@ -202,8 +220,14 @@ proptest! {
             }
             prop_assert!(step < 100_000, "livelock: {:?}", model.nodes);
             let choice = choices[step % choices.len()] + step / choices.len();
+            // Other work of the nodes takes memory for a while.
+            let lent_bytes = loans.get(step).copied().unwrap_or(0);
+            for node in &mut model.nodes {
+                node.resize(BUDGET, BUDGET - lent_bytes);
+                node.schedule();
+            }
             let has_moved = (0..count).any(|offset| model.step(&mut queries[(choice + offset) % count], choice / count));
-            prop_assert!(has_moved, "deadlock: {:?}", model.nodes);
+            prop_assert!(has_moved || lent_bytes > 0, "deadlock: {:?}", model.nodes);
             for node in &mut model.nodes {
                 node.schedule();
                 let held = node.entries.values().filter(|entry| entry.state != State::Waiting).map(|entry| entry.bytes).sum::<u64>();
