@@ -3,7 +3,8 @@
 
 Each system discovers and scrapes the site, and evaluates the public rules of kube-prometheus-stack and its mixins. Rollouts replace pods
 throughout, and the pods of some nodes crash when the warm-up ends. After the measurement, the rollouts stop. The script then compares the
-targets and alerts with the model, and runs the queries of the public Kubernetes dashboards.
+targets and alerts with the model, and runs the queries of the public Kubernetes dashboards. With --time-queries, it then removes
+the targets and rules, and times each rule and panel alone. VictoriaMetrics evaluates no rules, so only its queries count.
 
 The exit code is 1 if a system dies, refuses a sample, fails a query or a rule, or misses a target, a scrape, an evaluation or an alert.
 """
@@ -11,11 +12,13 @@ The exit code is 1 if a system dies, refuses a sample, fails a query or a rule, 
 import argparse
 import json
 import os
+import signal
 import statistics
 import sys
 import tempfile
 import time
 import urllib.error
+from dataclasses import asdict
 from pathlib import Path
 
 from aged import Figures, print_figures
@@ -27,9 +30,10 @@ from cluster_model.targets import expected_targets
 from launcher import BenchmarkError, Json, Server, flotilla_spec, free_address, run_main, running, serve_command
 from rules import all_rules, get, metric
 from scrape import missed_slots, query, server_spec
+from site_queries import QueryCost, SiteQuery, query_figures, time_queries
 from watchdog import limited, watched
 
-SYSTEMS = ("prometheus", "flotilla-1", "flotilla-3")
+SYSTEMS = ("prometheus", "flotilla-1", "flotilla-3", "victoria-metrics")
 SIZES = {"small": 3000, "large": 30_000}
 # Prometheus applies discovered changes every 5 s, in two stages.
 DISCOVERY_S = 12
@@ -53,14 +57,18 @@ def system_spec(name: str, args: argparse.Namespace, live: RunningSite, director
     for number, text in enumerate(public.rule_files(args.conformance, args.pending)):
         (directory / f"{number}.rules.yml").write_text(text)
     config, sources = directory / "prometheus.yml", directory / "sources.yml"
-    jobs = monitors.prometheus_jobs(live.site, live.api_url) if name == "prometheus" else []
+    jobs = monitors.prometheus_jobs(live.site, live.api_url) if not name.startswith("flotilla") else []
     timing = {"evaluation_interval": f"{args.interval}s"}
     config.write_text(json.dumps({"global": timing, "rule_files": ["*.rules.yml"], "scrape_configs": jobs}))
     if name == "prometheus":
         spec = server_spec(name, config)
         return spec | {"start": [[args.prometheus, *spec["start"][0][1:], "--enable-feature=native-histograms"]]}
+    if name == "victoria-metrics":
+        spec = server_spec(name, config)
+        return spec | {"start": [[*spec["start"][0], "-promscrape.config.strictParse=false", "-promscrape.maxScrapeSize=1GiB"]]}
     sources.write_text(json.dumps(monitors.flotilla_sources(live.api_url)))
     flags = [f"--scrape.config-file={config}", f"--scrape.sources-file={sources}", "--self-metrics.interval=0", "--log.level=warn"]
+    flags += [f"--cluster.initial-shards={args.shards}"] if name == "flotilla-3" else []
     # The nodes have no supervisor, which would hide a crash by restarting them.
     nodes = {free_address(): free_address() for _ in range(int(name.removeprefix("flotilla-")))}
     commands = [serve_command(args.flotilla, f"{{dir}}/node-{n}", web, nodes[web], list(nodes.values())) for n, web in enumerate(nodes)]
@@ -143,7 +151,7 @@ def run_dashboards(server: Server, args: argparse.Namespace, site: Site, start: 
     return {"Dashboard queries": len(queries), "Dashboard queries without series": empty, "Dashboard errors": errors} | cost
 
 
-def measure(server: Server, args: argparse.Namespace, live: RunningSite, rss_mib: list[float]) -> Figures:
+def measure(server: Server, args: argparse.Namespace, live: RunningSite, rss_mib: list[float], *, has_rules: bool) -> Figures:
     site = live.site
     wait_until(args.warm_up, server, live)
     start, cpu_before, first_reading = int(time.time()), server.cpu_seconds(), len(rss_mib)
@@ -152,6 +160,8 @@ def measure(server: Server, args: argparse.Namespace, live: RunningSite, rss_mib
     figures = {"CPU (s)": cpu, "CPU (% of a core)": 100 * cpu / args.seconds, "Mean RSS (MiB)": statistics.fmean(rss_mib[first_reading:])}
     # The last new pod must be scraped, and the last replaced one must get its stale markers.
     wait_until(site.settings.end_s + DISCOVERY_S + 2.2 * args.interval, server, live)
+    if not has_rules:
+        return {}
     for change in site.changes:
         site.apply(change)
     figures |= check_targets(server, live, window) | check_rules(server, site) | run_dashboards(server, args, site, start)
@@ -162,17 +172,35 @@ def measure(server: Server, args: argparse.Namespace, live: RunningSite, rss_mib
     return figures
 
 
-def run_system(name: str, args: argparse.Namespace) -> Figures:
+def measure_queries(name: str, server: Server, args: argparse.Namespace, directory: Path, queries: list[SiteQuery]) -> list[QueryCost]:
+    """Makes the system idle, and times the queries over the time since its warm-up."""
+    now, is_flotilla = int(time.time()), name.startswith("flotilla")
+    for file in ("prometheus.yml", "sources.yml"):
+        (directory / file).write_text("{}")
+    # Flotilla follows its files.
+    for pid in [] if is_flotilla else server.pids():
+        os.kill(pid, signal.SIGHUP)
+    time.sleep(3 * args.interval)
+    window = range(now - args.seconds, now, args.interval)
+    return time_queries(server, base_urls(server)[0], queries, window, can_explain=is_flotilla)
+
+
+def run_system(name: str, args: argparse.Namespace, queries: list[SiteQuery]) -> tuple[Figures, list[QueryCost]]:
+    """The first system fills in `queries`."""
     site = Site(Settings(args.pods, args.monitors, args.seed, args.interval, args.churn, args.warm_up, args.warm_up + args.seconds))
     with (
         serving(site) as live,
         tempfile.TemporaryDirectory(prefix="site-") as directory,
         running(name, system_spec(name, args, live, Path(directory))) as server,
-        watched(server, None if name == "prometheus" else args.memory) as rss_mib,
+        watched(server, args.memory if name.startswith("flotilla") else None) as rss_mib,
     ):
         if live.clock() + args.interval > args.warm_up:
             raise BenchmarkError(f"the start took {live.clock():.0f} s, so --warm-up is too short")
-        return measure(server, args, live, rss_mib)
+        figures = measure(server, args, live, rss_mib, has_rules=name != "victoria-metrics")
+        if not queries:
+            queries += [SiteQuery("rules", rule["query"], is_instant=True) for rule in all_rules(base_urls(server)[0])]
+            queries += [SiteQuery("panels", *query) for query in public.dashboard_queries(args.conformance, site)]
+        return figures, measure_queries(name, server, args, Path(directory), queries) if args.time_queries else []
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -181,10 +209,12 @@ def parse_arguments() -> argparse.Namespace:
     add("--conformance", type=Path, default=os.environ.get("FLOTILLA_CONFORMANCE"), help="the data (default: $FLOTILLA_CONFORMANCE)")
     add("--flotilla", default="flotilla", help="path of the binary")
     add("--prometheus", default="prometheus", help="path of Prometheus 3.5")
-    add("--only", metavar="NAME,NAME", type=lambda text: text.split(","), default=list(SYSTEMS), help=f"some of {', '.join(SYSTEMS)}")
+    add("--only", metavar="NAME,NAME", type=lambda text: text.split(","), default=list(SYSTEMS[:3]), help=f"some of {', '.join(SYSTEMS)}")
     add("--size", choices=SIZES, default="small", help="3,000 pods with about 200,000 series (default), or ten times that")
     add("--pods", type=int, help="another size")
     add("--monitors", type=int, default=0, help=f"ServiceMonitors in one namespace, each for {REPLICAS} of the pods (default: none)")
+    add("--shards", type=int, default=1, help="shards of flotilla-3 at its start (default: %(default)s)")
+    add("--time-queries", action="store_true", help="also time each rule and panel alone")
     add("--seed", type=int, default=1)
     add("--churn", type=float, default=0.5, help="share of the pods that is replaced in an hour (default: %(default)s)")
     add("--interval", type=int, default=30, help="seconds between scrapes and between rule evaluations (default: %(default)s)")
@@ -199,6 +229,8 @@ def parse_arguments() -> argparse.Namespace:
         parser.error("name the conformance data with --conformance or FLOTILLA_CONFORMANCE")
     if unknown := set(args.only) - set(SYSTEMS):
         parser.error(f"there is no system {min(unknown)!r}")
+    if args.only[0] == "victoria-metrics":
+        parser.error("victoria-metrics takes the rules from a system before it")
     if args.pods < REPLICAS or not 0 <= args.monitors <= args.pods // REPLICAS:
         parser.error(f"the site and each of --monitors need at least {REPLICAS} pods")
     if args.interval < 5 or min(args.churn, args.pending, args.memory or 0) < 0:
@@ -210,17 +242,22 @@ def parse_arguments() -> argparse.Namespace:
 
 def main() -> int:
     args = parse_arguments()
-    rows = {}
+    rows: dict[str, Figures] = {}
+    costs: dict[str, list[QueryCost]] = {}
+    queries: list[SiteQuery] = []
     for name in args.only:
         print(f"{name}: warming up for {args.warm_up} s, then measuring for {args.seconds} s", file=sys.stderr, flush=True)
         try:
-            rows[name] = run_system(name, args)
+            rows[name], costs[name] = run_system(name, args, queries)
         except (BenchmarkError, OSError) as error:
             print(f"{name}: {error}", file=sys.stderr)
-    print_figures(f"{args.pods} pods, every {args.interval} s", rows)
+    print_figures(f"{args.pods} pods, every {args.interval} s", {name: row for name, row in rows.items() if row})
+    if args.time_queries:
+        print_figures("Each query alone", query_figures(queries, costs))
     if args.out:
-        args.out.write_text(json.dumps(rows, indent=1))
-    return int(set(rows) != set(args.only) or any(row[figure] for row in rows.values() for figure in FAILURES))
+        timed = {name: [asdict(query) | asdict(cost) for query, cost in zip(queries, own, strict=False)] for name, own in costs.items()}
+        args.out.write_text(json.dumps({"figures": rows, "queries": timed}, indent=1))
+    return int(set(rows) != set(args.only) or any(row.get(figure) for row in rows.values() for figure in FAILURES))
 
 
 if __name__ == "__main__":
