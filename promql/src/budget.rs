@@ -99,6 +99,11 @@ impl Budget {
         self.account.bytes_max
     }
 
+    /// The bytes that the query may still reserve.
+    pub(crate) fn bytes_left(&self) -> u64 {
+        self.account.bytes_max.saturating_sub(self.account.bytes.load(Ordering::Relaxed))
+    }
+
     /// Takes room for samples and bytes until the reservation is dropped.
     ///
     /// # Errors

@@ -184,3 +184,10 @@ pub enum EvalError {
         value: f64,
     },
 }
+
+impl EvalError {
+    /// Whether a limit or the caller ended the query, and not its data.
+    pub(crate) fn is_interruption(&self) -> bool {
+        matches!(self, Self::TooManySamples | Self::TooManyBytes { .. } | Self::TimedOut | Self::Cancelled)
+    }
+}

@@ -25,7 +25,7 @@ use crate::ast::ValueType;
 use crate::budget::{Budget, Reservation};
 use crate::error::EvalError;
 use crate::plan::{Node, NodeId, NodeKind, Plan, RangeInput};
-use crate::source::{Needs, RawSeries, SelectId, SeriesSource, SeriesView, Thin, histogram_bytes, histogram_samples};
+use crate::source::{Needs, RawSeries, SelectId, SeriesSource, SeriesView, histogram_bytes, histogram_samples};
 use crate::stats::{Seen, Stats};
 use crate::value::{SampleValue, Series, Value, VectorSample};
 use block::Block;
@@ -249,7 +249,7 @@ impl<'p> Evaluator<'p> {
         }
         self.budget.check()?;
         let (source, select, thinnings) = (self.source, self.plan.select(id), Arc::clone(&self.thinnings));
-        let (thin, is_counted) = (thinnings.get(&id).map(Thin::all), part.as_ref().is_some_and(|part| part.is_kept));
+        let (thin, is_counted) = (thinnings.get(&id), part.as_ref().is_some_and(|part| part.is_kept));
         let visit = &mut |series: SeriesView<'_>| {
             self.budget.check()?;
             if !is_counted {
@@ -405,6 +405,10 @@ impl<'p> Evaluator<'p> {
             NodeKind::Binary { .. } => {
                 binary::chain::evaluate_segments(self, id)?;
                 binary::stream(self, id, sink)
+            }
+            NodeKind::Known(known) => {
+                let block = known.copy(self.budget)?;
+                sink(self, block)
             }
             NodeKind::Number(_) | NodeKind::String(_) | NodeKind::Matrix { .. } => {
                 unreachable!("the type check lets only instant vectors be used as vectors")

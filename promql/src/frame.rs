@@ -3,17 +3,20 @@
 //! ```text
 //! frame:   version u8 | kind u8 | body
 //! rows:    export | label sets | dropped names (a bit a row) | rows
-//! row:     0 and a bit for each step, or 1 if each has a float | floats | histograms (step, histogram)
+//! row:     0 and a bit for each step, or 1 if each has a float, or 2 and the bits if one float stands for all | floats | histograms (step, histogram)
 //! states:  export | label sets | dropped names | states of the groups
 //! samples: export | label sets | series (times, floats, start times, histograms)
 //! moved:   read | label sets | series
+//! a pass:  as moved, then for each series: placement hash | for how many samples each float stands, if any are missing
+//! narrowed: the hash at which the pass ended
+//! large:   for each guarded read, its number of series
 //! done:    annotations | statistics | samples looked at for each export: runs of steps with the same count
 //! failed:  node | step | kind | text
 //! ```
 
 pub(crate) mod codec;
 mod report;
-mod rows;
+pub(crate) mod rows;
 mod samples;
 #[cfg(test)]
 mod tests;
@@ -41,6 +44,9 @@ const SAMPLES: u8 = 3;
 const DONE: u8 = 4;
 const FAILED: u8 = 5;
 const MOVED: u8 = 6;
+const MOVED_IN_PASS: u8 = 7;
+const NARROWED: u8 = 8;
+const LARGE: u8 = 9;
 
 /// A piece of a shard's answer.
 #[derive(Debug)]
@@ -55,8 +61,12 @@ pub(crate) enum Piece {
     States { export: usize, groups: Vec<SeriesMeta>, states: Vec<State> },
     /// Raw series of an export.
     Samples { export: usize, series: Vec<Arc<RawSeries>> },
-    /// Samples of a read, of series that other shards hold samples of too.
-    Moved { select: SelectId, series: Vec<Arc<RawSeries>> },
+    /// Samples of a read, of series that other shards hold samples of too. If a pass was asked for, each has its placement hash.
+    Moved { select: SelectId, series: Vec<Arc<RawSeries>>, hashes: Vec<u64> },
+    /// The shard ended the pass early.
+    Narrowed { last_hash: u64 },
+    /// A guarded read has too many series to send, so nothing was computed. These are the numbers of all guarded reads.
+    Large { series: Vec<u64> },
     /// That was all.
     Done(Box<Done>),
     /// The shard cannot compute its share.
@@ -78,7 +88,7 @@ impl Frame {
     /// Whether the shard sends nothing after it.
     #[must_use]
     pub fn is_last(&self) -> bool {
-        matches!(self.0, Piece::Done(_) | Piece::Failed(_))
+        matches!(self.0, Piece::Done(_) | Piece::Failed(_) | Piece::Large { .. })
     }
 
     /// Bytes of memory that it takes.
@@ -90,7 +100,7 @@ impl Frame {
             Piece::States { groups, states, .. } => labels(groups) + states.iter().map(State::heap_bytes).sum::<usize>(),
             Piece::Samples { series, .. } | Piece::Moved { series, .. } => series.iter().map(|one| one.heap_bytes()).sum(),
             Piece::Done(done) => done.seen.iter().map(|seen| seen.steps() * Seen::STEP_BYTES as usize).sum(),
-            Piece::Failed(_) => 0,
+            Piece::Failed(_) | Piece::Narrowed { .. } | Piece::Large { .. } => 0,
         };
         bytes as u64
     }
@@ -112,7 +122,9 @@ impl Frame {
             Piece::Rows { export, .. } => (ROWS, Some(*export)),
             Piece::States { export, .. } => (STATES, Some(*export)),
             Piece::Samples { export, .. } => (SAMPLES, Some(*export)),
-            Piece::Moved { select, .. } => (MOVED, Some(select.0 as usize)),
+            Piece::Moved { select, hashes, .. } => (if hashes.is_empty() { MOVED } else { MOVED_IN_PASS }, Some(select.0 as usize)),
+            Piece::Narrowed { .. } => (NARROWED, None),
+            Piece::Large { .. } => (LARGE, None),
             Piece::Done(_) => (DONE, None),
             Piece::Failed(_) => (FAILED, None),
         };
@@ -126,7 +138,10 @@ impl Frame {
                 rows::encode_metas(groups, &mut out);
                 states.iter().for_each(|state| state.encode(&mut out));
             }
-            Piece::Samples { series, .. } | Piece::Moved { series, .. } => samples::encode(series, &mut out),
+            Piece::Samples { series, .. } => samples::encode(series, &mut out),
+            Piece::Moved { series, hashes, .. } => samples::encode_moved(series, hashes, &mut out),
+            Piece::Narrowed { last_hash } => put_number(&mut out, *last_hash),
+            Piece::Large { series } => series.iter().for_each(|count| put_number(&mut out, *count)),
             Piece::Done(done) => done.encode(&mut out),
             Piece::Failed(failure) => failure.encode(&mut out),
         }
@@ -163,12 +178,16 @@ impl Frame {
                     _ => return Err(reader.error("not the kind of frame that this export sends").into()),
                 }
             }
-            MOVED => {
+            MOVED | MOVED_IN_PASS => {
                 let number = reader.number()?;
                 let select = fragment.selects().iter().map(|select| select.id).find(|id| u64::from(id.0) == number);
                 let select = select.ok_or_else(|| reader.error("no such read"))?;
-                Piece::Moved { select, series: samples::decode(&mut reader)? }
+                let mut series = samples::decode(&mut reader)?;
+                let hashes = if kind == MOVED { Vec::new() } else { samples::decode_moved(&mut series, &mut reader)? };
+                Piece::Moved { select, series, hashes }
             }
+            NARROWED => Piece::Narrowed { last_hash: reader.number()? },
+            LARGE => Piece::Large { series: fragment.guards.iter().map(|_| reader.number()).collect::<Result<_, _>>()? },
             DONE => {
                 let steps = fragment.exports.iter().filter_map(|export| fragment.grid_of(*export)).map(|grid| grid.steps as u64);
                 let _held = budget.reserve(0, steps.fold(0, u64::saturating_add).saturating_mul(8))?;

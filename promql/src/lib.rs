@@ -22,7 +22,7 @@
 //! | [`plan`] | operators, their evaluation times, the reads they need; where the plan is cut; fragments as bytes |
 //! | [`usage`] | the metrics, labels and samples that a plan asks for |
 //! | `eval` | operators over tiles of series, one family of functions a file; a shard's share; what enters the root from shards |
-//! | [`merge`] | exact sums; the shares of all shards become one |
+//! | [`merge`] | exact sums; the shares of all shards become one; the [`Rounds`] of a query |
 //! | `frame` | what shards send, as bytes |
 //! | [`source`], [`value`], [`stats`], [`error`] | what goes in and out |
 //! | [`budget`] | samples, bytes and time of one query |
@@ -62,19 +62,20 @@ pub use error::{EvalError, PlanError};
 pub use eval::labels::TYPE_AND_UNIT;
 pub use frame::{DecodeError, Frame, FrameError};
 pub use merge::gather::{Gather, Steps};
+pub use merge::rounds::{Next, Rounds, SENT_BYTES_MAX, Spread};
 pub use parse::{
     Limits, Options, ParseError, ParseErrors, SequenceValue, SeriesDescription, StartTimestamps, parse, parse_cached, parse_selector,
     parse_selectors, parse_with, series_description, start_timestamps,
 };
-pub use plan::explain::{ExplainedNode, ExplainedRead};
+pub use plan::explain::{ExplainedNode, ExplainedRead, JoinAtShards};
 pub use plan::fragment::{Distributed, Fragment};
-pub use plan::residence::{Residence, Residents};
+pub use plan::residence::{Pass, Residence, Residents};
 pub use plan::wire::FragmentError;
 pub use plan::{Plan, QueryParams};
 pub use print::format;
 pub use source::{
     GatheredSource, HistogramSample, MemorySource, Needs, RawSeries, Select, SelectId, SeriesSet, SeriesSource, SeriesView, SourceError,
-    Split, Thin, Visitor,
+    Split, Thin, Visitor, Wanted,
 };
 pub use stats::Stats;
 pub use translate::translate;

@@ -2,4 +2,5 @@
 
 pub mod exact;
 pub(crate) mod gather;
+pub(crate) mod rounds;
 pub(crate) mod wide;

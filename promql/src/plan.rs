@@ -20,6 +20,8 @@ pub(crate) mod wire;
 use crate::ast::{AggregateOp, BinaryOp, Expr, Extended, Span, ValueType, VectorMatching};
 use crate::budget::Budget;
 use crate::error::{EvalError, PlanError};
+use crate::eval::binary::side::Known;
+use crate::eval::binary::streamed::StreamedJoin;
 use crate::eval::function::Function;
 use crate::eval::labels::selects_one_name;
 use crate::eval::range::window::reach_ms;
@@ -226,13 +228,19 @@ pub(crate) enum NodeKind {
     },
     /// A value that is computed once and holds at every step.
     StepInvariant(NodeId),
+    /// The "one" side of a join that an earlier round has evaluated.
+    Known(Known),
 }
 
 impl NodeKind {
     /// The nodes whose values it takes, in the order in which they are evaluated.
     pub(crate) fn children(&self) -> Vec<NodeId> {
         match self {
-            Self::Number(_) | Self::String(_) | Self::Vector { .. } | Self::Matrix { input: RangeInput::Select(_), .. } => Vec::new(),
+            Self::Number(_)
+            | Self::String(_)
+            | Self::Vector { .. }
+            | Self::Matrix { input: RangeInput::Select(_), .. }
+            | Self::Known(_) => Vec::new(),
             Self::Matrix { input: RangeInput::Subquery(inner), .. } | Self::Negate(inner) | Self::StepInvariant(inner) => vec![*inner],
             Self::Call { args, .. } => args.clone(),
             Self::Aggregate { input, param, .. } => param.iter().chain([input]).copied().collect(),
@@ -243,7 +251,11 @@ impl NodeKind {
     /// Replaces those nodes.
     pub(crate) fn map_children(&mut self, to: &mut dyn FnMut(NodeId) -> NodeId) {
         match self {
-            Self::Number(_) | Self::String(_) | Self::Vector { .. } | Self::Matrix { input: RangeInput::Select(_), .. } => {}
+            Self::Number(_)
+            | Self::String(_)
+            | Self::Vector { .. }
+            | Self::Matrix { input: RangeInput::Select(_), .. }
+            | Self::Known(_) => {}
             Self::Matrix { input: RangeInput::Subquery(inner), .. } | Self::Negate(inner) | Self::StepInvariant(inner) => {
                 *inner = to(*inner)
             }
@@ -348,6 +360,12 @@ impl Plan {
         self.nodes.iter().any(tells)
     }
 
+    /// Whether it aggregates over a join that shards can compute without holding its larger side.
+    #[must_use]
+    pub fn has_streamed_joins(&self) -> bool {
+        self.nodes.iter().any(|node| StreamedJoin::below(self, node).is_some())
+    }
+
     /// Number of steps of the query.
     #[must_use]
     pub fn steps(&self) -> usize {
@@ -408,6 +426,16 @@ impl Plan {
     pub(crate) fn empty(params: QueryParams) -> Self {
         let (nodes, selects) = (Vec::new(), Vec::new());
         Self { nodes, root: NodeId(0), selects, params, ineffective_sorts: Vec::new(), mixed_reads: BTreeSet::new() }
+    }
+
+    /// For each node, whether the root needs it.
+    pub(crate) fn needed(&self) -> Vec<bool> {
+        let (mut needed, mut open) = (vec![false; self.nodes.len()], vec![self.root]);
+        while let Some(id) = open.pop() {
+            needed[id.0 as usize] = true;
+            open.extend(self.node(id).kind.children());
+        }
+        needed
     }
 
     pub(crate) fn node(&self, id: NodeId) -> &Node {

@@ -1,6 +1,7 @@
 //! Where series come from.
 
 pub(crate) mod labelled;
+pub(crate) mod resident;
 mod split;
 
 pub use split::{Needs, Split};
@@ -10,7 +11,6 @@ use crate::eval::labels::differ_in_type;
 use model::histogram::FloatHistogram;
 use model::{Labels, Matcher, Thinning, Timestamp};
 use std::collections::HashMap;
-use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -86,6 +86,11 @@ impl RawSeries {
     #[must_use]
     pub fn start_ms(&self, index: usize) -> Timestamp {
         self.start_timestamps.get(index).copied().unwrap_or(0)
+    }
+
+    /// How many floats `values[index]` stands for, itself included.
+    pub(crate) fn weight(&self, index: usize) -> u32 {
+        if self.places.is_empty() { 1 } else { self.places[index + 1] - self.places[index] }
     }
 
     /// Number of floats and histograms.
@@ -254,27 +259,10 @@ pub enum SourceError {
 /// Of such a run of floats the first and the last are enough, and between them the extremes that are asked for, at any time; the series'
 /// `places` count the others. Series with histograms or start times come whole. Nobody has to make use of it.
 /// Of a run that lies in no window, the first sample is enough, with any value but a stale marker.
-#[derive(Clone, Copy)]
-pub struct Thin<'t> {
-    /// What is asked.
-    pub thinning: &'t Thinning,
-    /// Whether it is all that is asked of a series with these labels.
-    pub may_thin: &'t dyn Fn(&Labels) -> bool,
-}
+pub type Thin<'t> = &'t Thinning;
 
-impl<'t> Thin<'t> {
-    /// Leave to thin every series.
-    #[must_use]
-    pub fn all(thinning: &'t Thinning) -> Self {
-        Self { thinning, may_thin: &|_| true }
-    }
-}
-
-impl fmt::Debug for Thin<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Thin").field("thinning", self.thinning).finish_non_exhaustive()
-    }
-}
+/// Tells by its labels whether a reader looks at a series.
+pub type Wanted<'w> = Box<dyn Fn(&Labels) -> bool + Send + Sync + 'w>;
 
 /// Answers selects. It may return more samples than asked for; fewer only where `thin` gives leave.
 pub trait SeriesSource {
@@ -299,6 +287,14 @@ pub trait SeriesSource {
     /// The index could not be read.
     fn split<'s>(&'s self, _: &'s Select) -> Result<Option<Split<'s>>, SourceError> {
         Ok(None)
+    }
+
+    /// As [`Self::split`], for a reader that ignores some series. The source need not read their samples, or visit them.
+    ///
+    /// # Errors
+    /// The index could not be read.
+    fn split_wanted<'s>(&'s self, select: &'s Select, _: Wanted<'s>) -> Result<Option<Split<'s>>, SourceError> {
+        self.split(select)
     }
 
     /// Whether the series that match differ in `__type__` or `__unit__`, so that two can become equal when an operator drops these labels.
@@ -403,6 +399,10 @@ impl SeriesSource for GatheredSource {
     fn select(&self, select: &Select, _: Option<Thin<'_>>) -> Result<SeriesSet, SourceError> {
         self.sets.get(&select.id).cloned().ok_or(SourceError::NotGathered(select.id.0))
     }
+
+    fn split<'s>(&'s self, select: &'s Select) -> Result<Option<Split<'s>>, SourceError> {
+        Ok(Some(Split::of_series(self.select(select, None)?.series.into())))
+    }
 }
 
 /// Sorts by labels and joins equal label sets.
@@ -419,17 +419,17 @@ fn join(mut series: Vec<Arc<RawSeries>>) -> SeriesSet {
 }
 
 fn merge_samples(a: &RawSeries, b: &RawSeries) -> RawSeries {
-    let floats_of = |series: &RawSeries| -> Vec<(Timestamp, f64, Timestamp)> {
+    let floats_of = |series: &RawSeries| -> Vec<(Timestamp, f64, Timestamp, u32)> {
         let times = series.timestamps.iter().zip(&series.values).enumerate();
-        times.map(|(i, (t, v))| (*t, *v, series.start_ms(i))).collect()
+        times.map(|(i, (t, v))| (*t, *v, series.start_ms(i), series.weight(i))).collect()
     };
     let mut floats = floats_of(a);
     floats.extend(floats_of(b));
     // By bits too, so that the outcome does not depend on which part came first.
-    floats.sort_by_key(|(t, v, start)| (*t, v.to_bits(), *start));
+    floats.sort_by_key(|(t, v, start, _)| (*t, v.to_bits(), *start));
     floats.dedup_by_key(|(t, ..)| *t);
     let timestamps: Vec<Timestamp> = floats.iter().map(|(t, ..)| *t).collect();
-    let has_starts = floats.iter().any(|(.., start)| *start != 0);
+    let has_starts = floats.iter().any(|(.., start, _)| *start != 0);
     let mut histograms: Vec<HistogramSample> = a.histograms.iter().chain(&b.histograms).cloned().collect();
     histograms.sort_by_key(|h| (h.timestamp_ms, h.histogram.count.to_bits(), h.histogram.sum.to_bits(), h.start_ms));
     histograms.dedup_by_key(|h| h.timestamp_ms);
@@ -437,11 +437,21 @@ fn merge_samples(a: &RawSeries, b: &RawSeries) -> RawSeries {
     RawSeries {
         labels: a.labels.clone(),
         timestamps,
-        values: floats.iter().map(|(_, v, _)| *v).collect(),
-        start_timestamps: if has_starts { floats.iter().map(|(.., start)| *start).collect() } else { Vec::new() },
+        values: floats.iter().map(|(_, v, ..)| *v).collect(),
+        start_timestamps: if has_starts { floats.iter().map(|(.., start, _)| *start).collect() } else { Vec::new() },
         histograms,
-        places: Vec::new(),
+        places: if a.places.is_empty() && b.places.is_empty() { Vec::new() } else { places_of(floats.iter().map(|(.., weight)| *weight)) },
     }
+}
+
+/// Returns [`RawSeries::places`] for floats that stand for so many each.
+pub(crate) fn places_of(weights: impl Iterator<Item = u32>) -> Vec<u32> {
+    let mut place = 0_u32;
+    let ends = weights.map(|weight| {
+        place = place.saturating_add(weight);
+        place
+    });
+    std::iter::once(0).chain(ends).collect()
 }
 
 #[cfg(test)]

@@ -226,9 +226,6 @@ impl Gathered {
     }
 }
 
-/// What is asked of samples that no window parts, and of which series that is enough.
-pub type Thin<'a> = (&'a Thinning, &'a dyn Fn(&Labels) -> bool);
-
 /// What is wanted of each series.
 #[derive(Clone, Copy)]
 struct Wanted<'a> {
@@ -294,8 +291,8 @@ impl ReadView {
 
     /// As [`ReadView::select`], for a reader that asks only what `thinning` says of samples that no window parts: a few may stand for many,
     /// which [`SelectedSeries::places`] counts. The first and the last come as they are, between them the extremes that are asked for, at any
-    /// time. Pages of parts are then not decoded. Series that have more than plain floats come whole, and so do those of which `may_thin`
-    /// says no. Of samples that lie in no window, the first may stand for all, with any value but a stale marker.
+    /// time. Pages of parts are then not decoded. Series that have more than plain floats come whole. Of samples that lie in no window,
+    /// the first may stand for all, with any value but a stale marker.
     ///
     /// # Errors
     /// As [`ReadView::select`].
@@ -304,12 +301,11 @@ impl ReadView {
         matchers: &[Matcher],
         range: TimeRange,
         thinning: &Thinning,
-        may_thin: &dyn Fn(&Labels) -> bool,
         mut visit: impl FnMut(SelectedSeries<'_>) -> ControlFlow<()>,
     ) -> Result<(), ReadError> {
         self.select_wanted(
             matchers,
-            Wanted { detail: Detail { thinning: Some((thinning, may_thin)), ..Detail::default() }, ..Wanted::all(range) },
+            Wanted { detail: Detail { thinning: Some(thinning), ..Detail::default() }, ..Wanted::all(range) },
             &mut visit,
         )
     }
@@ -343,9 +339,7 @@ impl ReadView {
             // Deletes are matched against all labels.
             wanted.detail = Detail { label_names: None, counts_only: false, ..wanted.detail };
         }
-        let thinning = wanted.detail.thinning;
-        let (mut merger, mut pages) =
-            (Merger::default(), StoredPages::new(thinning.map(|(thinning, _)| thinning), range, tombstones.is_empty()));
+        let (mut merger, mut pages) = (Merger::default(), StoredPages::new(wanted.detail.thinning, range, tombstones.is_empty()));
         let (mut batch, mut labels) = (Vec::new(), LabelReader::new(wanted.detail.label_names));
         loop {
             batch.clear();
@@ -353,8 +347,11 @@ impl ReadView {
             if batch.is_empty() {
                 return Ok(());
             }
-            let gathered = self.gather(&batch, stored, wanted, &mut labels)?;
-            pages.begin(&gathered, |labels| thinning.is_some_and(|(_, may_thin)| may_thin(labels)));
+            let mut gathered = self.gather(&batch, stored, wanted, &mut labels)?;
+            if let Some(is_wanted) = wanted.detail.is_wanted {
+                gathered.retain(|series| is_wanted(&series.labels));
+            }
+            pages.begin(&gathered);
             let unread = gathered.iter().filter(|series| series.newest.is_none()).map(|series| series.sid);
             self.read_cold(unread, range, &mut |page| pages.push(&page))?;
             self.read_parts(&gathered, stored, range, &mut pages)?;

@@ -70,6 +70,7 @@ mod query;
 mod query_api;
 mod query_limits;
 mod query_memory;
+mod query_shards;
 mod query_slices;
 mod receivers;
 mod recover;

@@ -5,6 +5,7 @@ mod histogram;
 mod lookup;
 mod matching;
 mod set;
+pub(crate) mod side;
 pub(crate) mod streamed;
 
 use super::block::{Block, Row, RowMut};

@@ -55,7 +55,7 @@ pub(crate) fn is_unique_without_name(plan: &Plan, id: NodeId) -> bool {
             let limits = matches!(op, crate::ast::AggregateOp::Limitk | crate::ast::AggregateOp::LimitRatio);
             !keeps_series && !counts && !limits && !*without && !grouping.iter().any(|name| is_metadata(name))
         }
-        NodeKind::Binary { .. } | NodeKind::Number(_) | NodeKind::String(_) => false,
+        NodeKind::Binary { .. } | NodeKind::Number(_) | NodeKind::String(_) | NodeKind::Known(_) => false,
     }
 }
 

@@ -28,7 +28,7 @@ pub(super) fn of_nodes(plan: &Plan) -> Vec<bool> {
 
 fn has_order(kind: &NodeKind, is_ordered: impl Fn(&NodeId) -> bool) -> bool {
     match kind {
-        NodeKind::Number(_) | NodeKind::String(_) | NodeKind::Vector { .. } | NodeKind::Matrix { .. } => false,
+        NodeKind::Number(_) | NodeKind::String(_) | NodeKind::Vector { .. } | NodeKind::Matrix { .. } | NodeKind::Known(_) => false,
         NodeKind::StepInvariant(inner) | NodeKind::Negate(inner) => is_ordered(inner),
         NodeKind::Aggregate { op: AggregateOp::Topk | AggregateOp::Bottomk | AggregateOp::Limitk, .. } => true,
         NodeKind::Aggregate { op, input, .. } => *op != AggregateOp::CountValues && is_ordered(input),

@@ -11,7 +11,7 @@ use crate::annotations::Annotations;
 use crate::ast::ValueType;
 use crate::error::EvalError;
 use crate::plan::{NodeId, NodeKind, Plan, RangeInput};
-use crate::source::{GatheredSource, Needs, RawSeries, SelectId, SourceError, Split, Thin};
+use crate::source::{GatheredSource, Needs, RawSeries, SelectId, SourceError, Split};
 use crate::stats::Seen;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -247,12 +247,12 @@ impl<'p> Evaluator<'p> {
     /// Reads all series of a selector into memory, sorted by labels.
     pub(super) fn read_all(&self, id: SelectId) -> Result<Vec<Arc<RawSeries>>, EvalError> {
         let (select, thinning, budget) = (self.plan.select(id), self.thinnings.get(&id), self.budget);
-        let Some(split) = self.source.split(select)? else { return Ok(self.source.select(select, thinning.map(Thin::all))?.series) };
+        let Some(split) = self.source.split(select)? else { return Ok(self.source.select(select, thinning)?.series) };
         let per_task = self.series_per_task(None, id, split.series);
         let parts = budget.workers().map(split.series.div_ceil(per_task), |task| {
             let (mut series, mut held) = (Vec::new(), Vec::new());
             let positions = task * per_task..split.series.min((task + 1) * per_task);
-            (split.visit)(positions, thinning.map(Thin::all), &Needs::default(), &mut |one| {
+            (split.visit)(positions, thinning, &Needs::default(), &mut |one| {
                 budget.check()?;
                 let one = one.to_raw();
                 held.push(budget.reserve(0, one.heap_bytes() as u64)?);

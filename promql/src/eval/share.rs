@@ -9,7 +9,7 @@ use crate::ast::AggregateOp;
 use crate::budget::Budget;
 use crate::error::EvalError;
 use crate::frame::{Done, FRAME_BYTES, Failure, Frame, Piece};
-use crate::plan::fragment::{Export, Fragment};
+use crate::plan::fragment::{Export, Fragment, Guard};
 use crate::plan::{Grid, Node, NodeId, NodeKind};
 use crate::source::labelled::Labelled;
 use crate::source::{RawSeries, SelectId, SeriesSource, SourceError, histogram_bytes};
@@ -30,6 +30,12 @@ impl Fragment {
     /// # Errors
     /// Those of `send` alone.
     pub fn execute(&self, source: &dyn SeriesSource, budget: &Budget, send: Send<'_>) -> Result<(), EvalError> {
+        // A failure of the index shows again in the evaluation.
+        let count = |guard: &Guard| source.split(self.plan.select(SelectId(guard.select))).ok().flatten().map_or(0, |split| split.series);
+        let series: Vec<u64> = self.guards.iter().map(|guard| count(guard) as u64).collect();
+        if self.guards.iter().zip(&series).any(|(guard, series)| *series > guard.series_max) {
+            return send(Frame(Piece::Large { series }));
+        }
         match &self.label {
             Some(label) => self.execute_on(&Labelled { source, label }, budget, send),
             None => self.execute_on(source, budget, send),

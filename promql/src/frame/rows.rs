@@ -1,15 +1,17 @@
 //! Series with their values at all steps.
 
-use super::DecodeError;
 use super::codec::{FrameError, Reader, put_float, put_histogram, put_label_sets, put_number, put_words};
+use super::{DecodeError, FRAME_BYTES};
 use crate::budget::Budget;
-use crate::eval::block::{Block, RowMut, SeriesMeta, is_set, set_bits};
+use crate::eval::block::{Block, Row, RowMut, SeriesMeta, is_set, row_bytes, set_bits};
 use std::sync::Arc;
 
 /// A bit for each step follows.
 const SPARSE: u8 = 0;
 /// Each step has a float.
 const FULL: u8 = 1;
+/// A bit for each step follows, and one float for all of them.
+const UNIFORM: u8 = 2;
 
 /// Appends labels and dropped names.
 pub(super) fn encode_metas(metas: &[SeriesMeta], out: &mut Vec<u8>) {
@@ -30,20 +32,60 @@ pub(super) fn decode_metas(reader: &mut Reader<'_>) -> Result<Vec<SeriesMeta>, F
 /// Appends series and values.
 pub(super) fn encode(block: &Block, out: &mut Vec<u8>) {
     encode_metas(&block.series, out);
-    for i in 0..block.len() {
-        let row = block.row(i);
-        if row.is_full(block.steps()) {
-            out.push(FULL);
-        } else {
-            out.push(SPARSE);
-            put_words(out, row.valid);
-        }
-        row.for_each(|_, value| put_float(out, value));
-        put_number(out, row.histograms.len() as u64);
-        for (step, histogram) in row.histograms {
-            put_number(out, *step as u64);
-            put_histogram(out, histogram);
-        }
+    (0..block.len()).for_each(|i| encode_row(block.row(i), block.steps(), None, out));
+}
+
+/// Returns the side of a join in pieces, with only the labels in `names`.
+pub(crate) fn encode_side(block: &Block, names: &[String]) -> Vec<Vec<u8>> {
+    let rows: Vec<usize> = (0..block.len()).filter(|i| !block.row(*i).is_empty()).collect();
+    let meta =
+        |i: &usize| SeriesMeta { labels: block.series[*i].labels.filtered(|name| names.iter().any(|n| n == name)), drop_name: false };
+    let piece = |rows: &[usize]| {
+        let mut out = Vec::new();
+        encode_metas(&rows.iter().map(meta).collect::<Vec<_>>(), &mut out);
+        rows.iter().for_each(|i| encode_row(block.row(*i), block.steps(), only_value(block.row(*i)), &mut out));
+        out
+    };
+    rows.chunks(FRAME_BYTES.div_ceil(row_bytes(block.steps()))).map(piece).collect()
+}
+
+/// Returns at least the size of [`encode_side`].
+pub(crate) fn side_bytes(block: &Block) -> u64 {
+    let floats = |row: Row<'_>| if only_value(row).is_some() { 1 } else { row.count() };
+    let bytes = |i: usize| block.series[i].labels.heap_bytes() + (block.steps().div_ceil(64) + floats(block.row(i)) + 1) * 8;
+    (0..block.len()).map(bytes).sum::<usize>() as u64
+}
+
+/// Reads what [`encode_side`] wrote.
+pub(crate) fn decode_side(pieces: &[Vec<u8>], steps: usize, budget: &Budget) -> Result<Block, DecodeError> {
+    let mut all = Block::new(steps);
+    for piece in pieces {
+        all.append(decode(&mut Reader::new(piece), steps, budget)?.account(budget)?);
+    }
+    Ok(all)
+}
+
+/// Returns the float of a row if it has the same wherever it has one, as the series of an info metric do.
+fn only_value(row: Row<'_>) -> Option<f64> {
+    let mut values = row.iter().map(|(_, value)| value);
+    values.next().filter(|first| values.all(|value| value.to_bits() == first.to_bits()))
+}
+
+fn encode_row(row: Row<'_>, steps: usize, only_value: Option<f64>, out: &mut Vec<u8>) {
+    if only_value.is_none() && row.is_full(steps) {
+        out.push(FULL);
+    } else {
+        out.push(if only_value.is_some() { UNIFORM } else { SPARSE });
+        put_words(out, row.valid);
+    }
+    match only_value {
+        Some(value) => put_float(out, value),
+        None => row.for_each(|_, value| put_float(out, value)),
+    }
+    put_number(out, row.histograms.len() as u64);
+    for (step, histogram) in row.histograms {
+        put_number(out, *step as u64);
+        put_histogram(out, histogram);
     }
 }
 
@@ -76,14 +118,17 @@ fn decode_row(reader: &mut Reader<'_>, steps: usize, row: &mut RowMut<'_>) -> Re
                 *word = if steps - i * 64 >= 64 { u64::MAX } else { (1 << (steps % 64)) - 1 };
             }
         }
-        SPARSE => {
+        kind @ (SPARSE | UNIFORM) => {
             let words = reader.words(steps.div_ceil(64))?;
             if !steps.is_multiple_of(64) && words.last().is_some_and(|last| last >> (steps % 64) != 0) {
                 return Err(reader.error("bit beyond the last step"));
             }
             let count: usize = words.iter().map(|word| word.count_ones() as usize).sum();
-            let mut values = reader.floats(count)?;
-            set_bits(&words).for_each(|step| row.set(step, values.next().unwrap_or(f64::NAN)));
+            let (mut values, mut value) = (reader.floats(if kind == UNIFORM { 1 } else { count })?, f64::NAN);
+            for step in set_bits(&words) {
+                value = values.next().unwrap_or(value);
+                row.set(step, value);
+            }
         }
         _ => return Err(reader.error("unknown kind of row")),
     }

@@ -1,7 +1,7 @@
 //! Raw series.
 
 use super::codec::{FrameError, Reader, put_float, put_histogram, put_label_sets, put_number, put_signed};
-use crate::source::{HistogramSample, RawSeries};
+use crate::source::{HistogramSample, RawSeries, places_of};
 use std::sync::Arc;
 
 /// Appends series.
@@ -18,6 +18,29 @@ pub(super) fn encode(series: &[Arc<RawSeries>], out: &mut Vec<u8>) {
             put_histogram(out, &sample.histogram);
         }
     }
+}
+
+/// Appends moved series, and the hashes and weights of those that have a hash.
+pub(super) fn encode_moved(series: &[Arc<RawSeries>], hashes: &[u64], out: &mut Vec<u8>) {
+    encode(series, out);
+    for (one, hash) in series.iter().zip(hashes) {
+        put_number(out, *hash);
+        out.push(u8::from(!one.places.is_empty()));
+        one.places.windows(2).for_each(|pair| put_number(out, u64::from(pair[1] - pair[0])));
+    }
+}
+
+/// Reads what [`encode_moved`] wrote after the series. Returns their hashes.
+pub(super) fn decode_moved(series: &mut [Arc<RawSeries>], reader: &mut Reader<'_>) -> Result<Vec<u64>, FrameError> {
+    let mut hashes = Vec::with_capacity(series.len());
+    for one in series.iter_mut().map(Arc::make_mut) {
+        hashes.push(reader.number()?);
+        if reader.byte()? != 0 {
+            let mut weight = || u32::try_from(reader.number()?).ok().filter(|weight| *weight > 0).ok_or_else(|| reader.error("no weight"));
+            one.places = places_of(one.timestamps.iter().map(|_| weight()).collect::<Result<Vec<_>, _>>()?.into_iter());
+        }
+    }
+    Ok(hashes)
 }
 
 /// Times are near each other: the differences are small.

@@ -1,5 +1,6 @@
 //! The shares of all shards become one, and the root is computed of it.
 
+use super::rounds::Earlier;
 use crate::annotations::Annotations;
 use crate::budget::{Budget, Reservation};
 use crate::error::EvalError;
@@ -9,7 +10,10 @@ use crate::eval::block::Block;
 use crate::eval::import::Import;
 use crate::eval::labels::differ_in_type;
 use crate::frame::{Done, Failure, Frame, Piece};
+use crate::plan::NodeId;
+use crate::plan::explain::JoinAtShards;
 use crate::plan::fragment::{Distributed, Entry, Fragment, Merge};
+use crate::plan::residence::Pass;
 use crate::source::{GatheredSource, RawSeries, SelectId, SeriesSource, histogram_bytes, histogram_samples};
 use crate::stats::{Seen, Stats};
 use crate::value::{QueryOutput, Series, Value};
@@ -28,8 +32,33 @@ pub struct Gather {
     seen: Vec<Seen>,
     budget: Budget,
     held: Vec<Reservation>,
-    /// Samples of series that are spread over shards, by read of the fragment.
-    moved: Vec<(SelectId, Vec<Arc<RawSeries>>)>,
+    moved: Moved,
+    large_reads: Vec<u64>,
+    /// What earlier rounds looked at for the sides of joins, by the aggregations above them.
+    seen_before: Vec<(NodeId, Seen)>,
+    joins: Vec<JoinAtShards>,
+}
+
+/// What has come in this pass of the series that are spread over shards.
+#[derive(Debug, Default)]
+struct Moved {
+    /// Series and their placement hashes, by read of the fragment.
+    parts: Vec<(SelectId, Vec<Arc<RawSeries>>, Vec<u64>)>,
+    held: Vec<Reservation>,
+    /// The lowest hash at which a shard ended early.
+    narrowed_to: Option<u64>,
+    /// The most that one shard sent.
+    answer_bytes_max: u64,
+}
+
+/// What an evaluation collects beside its value.
+#[derive(Debug)]
+pub(super) struct Beside {
+    annotations: Annotations,
+    stats: Stats,
+    /// The most samples that one shard held at a time.
+    shard_samples_peak: u64,
+    joins: Vec<JoinAtShards>,
 }
 
 /// What has come of one export.
@@ -67,7 +96,10 @@ impl Gather {
             seen: vec![Seen::default(); distributed.fragment.exports.len()],
             budget: budget.clone(),
             held: Vec::new(),
-            moved: Vec::new(),
+            moved: Moved::default(),
+            large_reads: Vec::new(),
+            seen_before: Vec::new(),
+            joins: distributed.joins_at_shards(),
         }
     }
 
@@ -80,9 +112,12 @@ impl Gather {
         if !answer.last().is_some_and(Frame::is_last) {
             return Err(EvalError::BadAnswer { detail: "it has no end".to_owned() });
         }
+        let earlier_parts = self.moved.parts.len();
         for frame in answer {
             self.take(frame.0)?;
         }
+        let moved_bytes = self.moved.parts[earlier_parts..].iter().flat_map(|(_, series, _)| series).map(|one| one.moved_bytes()).sum();
+        self.moved.answer_bytes_max = self.moved.answer_bytes_max.max(moved_bytes);
         Ok(())
     }
 
@@ -104,20 +139,23 @@ impl Gather {
                 }
                 _ => return Err(misplaced()),
             },
-            Piece::Moved { select, series } => {
-                let bytes: usize = series.iter().map(|one| one.heap_bytes()).sum();
-                self.held.push(self.budget.reserve(0, bytes as u64)?);
-                self.moved.push((select, series));
+            Piece::Moved { select, series, hashes } => {
+                self.moved.held.push(self.budget.reserve(0, series.iter().map(|one| one.moved_bytes()).sum())?);
+                self.moved.parts.push((select, series, hashes));
+            }
+            Piece::Narrowed { last_hash } => {
+                self.moved.narrowed_to = Some(self.moved.narrowed_to.map_or(last_hash, |to| to.min(last_hash)))
+            }
+            Piece::Large { series } => {
+                self.large_reads.resize(series.len(), 0);
+                self.large_reads.iter_mut().zip(series).for_each(|(all, series)| *all = all.saturating_add(series));
             }
             Piece::Done(done) => {
                 let Done { annotations, stats, seen } = *done;
                 let grown: usize = self.seen.iter().zip(&seen).map(|(all, seen)| seen.steps().saturating_sub(all.steps())).sum();
                 self.held.push(self.budget.reserve(0, grown as u64 * Seen::STEP_BYTES)?);
                 self.seen.iter_mut().zip(&seen).for_each(|(all, seen)| all.grow_and_merge(seen));
-                self.annotations.merge(annotations);
-                self.stats.series_read += stats.series_read;
-                self.stats.samples_read += stats.samples_read;
-                self.stats.samples_peak = self.stats.samples_peak.max(stats.samples_peak);
+                self.note(annotations, &stats, stats.samples_peak);
             }
             Piece::Failed(failure) => {
                 self.failure = Some(match self.failure.take() {
@@ -129,25 +167,47 @@ impl Gather {
         Ok(())
     }
 
-    /// Computes the share of the series that are spread over shards, whose samples have all come.
-    fn compute_moved(&mut self, fragment: &Fragment) -> Result<(), EvalError> {
-        if self.moved.is_empty() {
-            return Ok(());
+    /// Starts with what an earlier round found out beside the side of a join.
+    pub(super) fn include(&mut self, Earlier { aggregation, beside, seen, .. }: &Earlier) {
+        self.note(beside.annotations.clone(), &beside.stats, beside.shard_samples_peak);
+        self.seen_before.push((*aggregation, seen.clone()));
+        self.joins.extend(&beside.joins);
+    }
+
+    fn note(&mut self, annotations: Annotations, stats: &Stats, shard_samples_peak: u64) {
+        self.annotations.merge(annotations);
+        self.stats.series_read += stats.series_read;
+        self.stats.samples_read += stats.samples_read;
+        self.stats.samples_peak = self.stats.samples_peak.max(shard_samples_peak);
+    }
+
+    /// The first error of a shard so far.
+    pub(super) fn failure(&self) -> Option<&EvalError> {
+        self.failure.as_ref().map(|failure| &failure.error)
+    }
+
+    /// The sizes of the guarded reads, added over the shards that found one too large.
+    pub(super) fn large_reads(&self) -> &[u64] {
+        &self.large_reads
+    }
+
+    /// Computes the share of the moved series of a pass, whose samples have all come. Returns the next pass, if there is one.
+    pub(super) fn end_pass(&mut self, fragment: &Fragment, pass: Option<Pass>) -> Result<Option<Pass>, EvalError> {
+        let Moved { parts, held: _held, narrowed_to, answer_bytes_max } = std::mem::take(&mut self.moved);
+        let last_hash = pass.map_or(u64::MAX, |pass| narrowed_to.unwrap_or(u64::MAX).clamp(pass.first_hash, pass.last_hash));
+        if !parts.is_empty() {
+            // Another shard may lack the series beyond.
+            let complete = |(select, mut series, hashes): (SelectId, Vec<Arc<RawSeries>>, Vec<u64>)| {
+                let mut hashes = hashes.into_iter();
+                series.retain(|_| hashes.next().is_none_or(|hash| hash <= last_hash));
+                (select, series)
+            };
+            let empty = fragment.selects().iter().map(|select| (select.id, Vec::new()));
+            let (source, budget) = (GatheredSource::of_shared(parts.into_iter().map(complete).chain(empty)), self.budget.clone());
+            let fragment = Fragment { guards: Vec::new(), ..fragment.clone() };
+            fragment.execute(&source, &budget, &mut |frame| self.take(frame.0))?;
         }
-        let mut parts = std::mem::take(&mut self.moved);
-        parts.extend(fragment.selects().iter().map(|select| (select.id, Vec::new())));
-        let source = GatheredSource::of_shared(parts);
-        let budget = self.budget.clone();
-        let mut answer = Vec::new();
-        fragment.execute(&source, &budget, &mut |frame| {
-            answer.push(frame);
-            Ok(())
-        })?;
-        // The shards have counted what they read.
-        let read = (self.stats.series_read, self.stats.samples_read);
-        self.add(answer)?;
-        (self.stats.series_read, self.stats.samples_read) = read;
-        Ok(())
+        Ok(pass.and_then(|pass| pass.next(last_hash, answer_bytes_max)))
     }
 
     /// Computes the root of the plan. CPU-bound. `query` is the text that was parsed, for the positions of annotations.
@@ -162,8 +222,18 @@ impl Gather {
     ///
     /// # Errors
     /// As [`Self::finish`].
-    pub fn finish_steps(mut self, distributed: &Distributed) -> Result<Steps, EvalError> {
-        self.compute_moved(&distributed.fragment)?;
+    pub fn finish_steps(self, distributed: &Distributed) -> Result<Steps, EvalError> {
+        let (value, Beside { annotations, stats, shard_samples_peak, joins }) = self.evaluate(distributed, |evaluator| evaluator.run())?;
+        Ok(Steps { value, annotations, stats, shard_samples_peak, joins })
+    }
+
+    /// Calls `run` with an evaluator of the root that has the shares of all shards.
+    pub(super) fn evaluate<T>(
+        mut self,
+        distributed: &Distributed,
+        run: impl FnOnce(&mut Evaluator<'_>) -> Result<T, EvalError>,
+    ) -> Result<(T, Beside), EvalError> {
+        self.end_pass(&distributed.fragment, None)?;
         if let Some(failure) = self.failure {
             return Err(failure.error);
         }
@@ -171,10 +241,10 @@ impl Gather {
         // Everything is in memory here, so little is gained by finding out which of the reads are mixed.
         let is_mixed = distributed.entries != [Entry::Node(root.root)] && self.shares.iter().any(Share::has_mixed_types);
         let root = root.with_mixed_reads(root.selects.iter().filter(|_| is_mixed).map(|select| select.id).collect());
-        let (mut imports, mut seen_at_shards) = (HashMap::new(), HashMap::new());
+        let (mut imports, mut seen_at_shards) = (HashMap::new(), self.seen_before.into_iter().collect::<HashMap<NodeId, Seen>>());
         for (seen, entry) in self.seen.into_iter().zip(&distributed.entries) {
             if let Entry::Node(node) = entry {
-                seen_at_shards.insert(*node, seen);
+                seen_at_shards.entry(*node).or_default().grow_and_merge(&seen);
             }
         }
         let mut samples: Vec<(SelectId, Vec<Arc<RawSeries>>)> = Vec::new();
@@ -196,12 +266,12 @@ impl Gather {
         evaluator.imports = imports;
         evaluator.seen_at_shards = seen_at_shards;
         evaluator.annotations = self.annotations;
-        let value = evaluator.run()?;
+        let value = run(&mut evaluator)?;
         let (annotations, of_root) = evaluator.finish();
         // What the root read, shards read before.
         let mut stats = Stats { series_read: self.stats.series_read, samples_read: self.stats.samples_read, ..of_root };
         (stats.samples_peak, stats.bytes_peak) = self.budget.peak();
-        Ok(Steps { value, annotations, stats, shard_samples_peak: self.stats.samples_peak })
+        Ok((value, Beside { annotations, stats, shard_samples_peak: self.stats.samples_peak, joins: self.joins }))
     }
 }
 
@@ -213,12 +283,20 @@ pub struct Steps {
     stats: Stats,
     /// The most samples that one shard held at a time.
     shard_samples_peak: u64,
+    joins: Vec<JoinAtShards>,
 }
 
 impl Steps {
+    /// The joins that shards computed.
+    #[must_use]
+    pub fn joins(&self) -> &[JoinAtShards] {
+        &self.joins
+    }
+
     /// Adds the value at later steps of the same query.
     pub fn append(&mut self, later: Self) {
         self.annotations.merge(later.annotations);
+        self.joins.extend(later.joins);
         self.stats.series_read = self.stats.series_read.max(later.stats.series_read);
         self.stats.samples_read += later.stats.samples_read;
         self.stats.samples_queryable += later.stats.samples_queryable;

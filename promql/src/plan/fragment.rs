@@ -45,6 +45,19 @@ pub struct Fragment {
     pub(crate) exports: Vec<Export>,
     /// A label that all series have beside those that are stored.
     pub(crate) label: Option<CommonLabel>,
+    /// A shard on which one of these reads is too large computes nothing, and sends their sizes.
+    pub(crate) guards: Vec<Guard>,
+}
+
+/// The read of the "many" side of a join whose rows would be sent to the root.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct Guard {
+    /// The number of the read.
+    #[prost(uint32, tag = "1")]
+    pub(crate) select: u32,
+    /// The most series that one shard sends.
+    #[prost(uint64, tag = "2")]
+    pub(crate) series_max: u64,
 }
 
 /// A query cut in two: what the shards do, and what is done with their answers.
@@ -241,13 +254,19 @@ impl Fragment {
             Export::Raw(select) => Export::Raw(read(&mut part.selects, *select)),
         });
         let exports = exports.collect();
-        Self { plan: Arc::new(part), exports, label: None }
+        Self { plan: Arc::new(part), exports, label: None, guards: Vec::new() }
     }
 
     /// Whether there is nothing that a shard could do.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.exports.is_empty()
+    }
+
+    /// Whether it carries the side of a join, and so can be large.
+    #[must_use]
+    pub fn has_sides(&self) -> bool {
+        self.plan.nodes.iter().any(|node| matches!(node.kind, NodeKind::Known(_)))
     }
 
     /// The same, reading only series for which all conditions of at least one of `sets` hold too; of all series if there are none.

@@ -6,6 +6,7 @@
 
 use super::{Node, NodeId, NodeKind, Plan, RangeInput};
 use crate::ast::{AggregateOp, BinaryOp, Cardinality, ValueType, VectorMatching};
+use crate::eval::binary::side::Known;
 use crate::eval::function::Function;
 use crate::eval::labels::{is_metadata, is_unique_without_name};
 use crate::eval::order;
@@ -104,7 +105,7 @@ impl Judge<'_> {
 
     fn site(&self, node: &Node) -> Site {
         match &node.kind {
-            NodeKind::Number(_) | NodeKind::String(_) => Site::Constant,
+            NodeKind::Number(_) | NodeKind::String(_) | NodeKind::Known(_) => Site::Constant,
             NodeKind::Vector { .. } | NodeKind::Matrix { input: RangeInput::Select(_), .. } => Site::Shard,
             NodeKind::Matrix { input: RangeInput::Subquery(inner), .. } => self.of(*inner),
             NodeKind::StepInvariant(inner) | NodeKind::Negate(inner) => self.of(*inner),
@@ -138,6 +139,9 @@ impl Judge<'_> {
 
     fn binary(&self, node: &Node, op: BinaryOp, left: NodeId, right: NodeId, matching: Option<&VectorMatching>) -> Site {
         let (of_left, of_right) = (self.of(left), self.of(right));
+        if [left, right].iter().any(|side| matches!(self.plan.node(*side).kind, NodeKind::Known(Known::Sent(_)))) {
+            return Site::Shard;
+        }
         if of_left == Site::Constant && of_right == Site::Constant {
             return Site::Constant;
         }

@@ -7,18 +7,13 @@
 
 use super::Plan;
 use crate::ast::Expr;
-use crate::budget::{Budget, Reservation};
-use crate::error::{EvalError, PlanError};
-use crate::eval::share::Send;
-use crate::frame::{FRAME_BYTES, Frame, Piece};
+use crate::error::PlanError;
 use crate::plan::fragment::Fragment;
-use crate::source::{RawSeries, Select, SelectId, SeriesSet, SeriesSource, SeriesView, SourceError, Thin, Visitor};
-use model::hash::{jump_hash, placement_hash};
-use model::{Generation, Labels, ShardId, Timestamp};
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use crate::source::SelectId;
+use model::hash::jump_hash;
+use model::{Generation, ShardId, Timestamp};
+use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::Arc;
 
 /// The generations of shards that hold samples of a query, if they are several.
 ///
@@ -41,6 +36,28 @@ pub struct Residents {
     pub shards: Vec<ShardId>,
 }
 
+/// The moved series that are asked for at one time. The first pass also asks for the series that stay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pass {
+    /// Their lowest placement hash, which is 0 in the first pass.
+    pub first_hash: u64,
+    /// Their highest placement hash.
+    pub last_hash: u64,
+    /// A shard that has more bytes of them ends at a lower hash, and says so.
+    pub bytes_max: u64,
+}
+
+impl Pass {
+    /// Returns the pass after one that ended at `last_hash`, and in which no shard sent more than `bytes`. It should be 7/8 full.
+    pub(crate) fn next(self, last_hash: u64, bytes: u64) -> Option<Self> {
+        let first_hash = last_hash.checked_add(1)?;
+        let bytes = if last_hash < self.last_hash { self.bytes_max } else { bytes };
+        let eighths = (u128::from(self.bytes_max) * 7).checked_div(bytes.into()).unwrap_or(u128::MAX).clamp(7, 64);
+        let width = u128::from(first_hash - self.first_hash) * eighths / 8;
+        Some(Self { first_hash, last_hash: first_hash.saturating_add(u64::try_from(width).unwrap_or(u64::MAX)), ..self })
+    }
+}
+
 impl Residence {
     /// The generations of `list`, by time, that hold samples after `start_ms` and up to `end_ms`; none if it is at most one.
     #[must_use]
@@ -57,13 +74,9 @@ impl Residence {
         met(&starts, span)
     }
 
-    /// Whether all samples of a series are on one shard in these generations.
-    fn stays(&self, labels: &Labels, generations: &Range<usize>) -> bool {
+    /// Whether all samples of the series with a placement hash are on one shard in these generations.
+    pub(crate) fn stays(&self, hash: u64, generations: &Range<usize>) -> bool {
         let generations = self.generations.get(generations.clone()).unwrap_or_default();
-        if generations.len() < 2 {
-            return true;
-        }
-        let hash = placement_hash(labels, self.key);
         let mut shards = generations.iter().map(|residents| residents.shards.get(jump_hash(hash, residents.shards.len() as u32) as usize));
         let first = shards.next();
         shards.all(|shard| Some(shard) == first)
@@ -123,63 +136,9 @@ impl Plan {
     }
 }
 
-/// A source without the moved series, which it keeps apart.
-struct Resident<'a> {
-    source: &'a dyn SeriesSource,
-    residence: &'a Residence,
-    /// Which generations decide about the series of each read.
-    generations: Vec<Range<usize>>,
-    budget: &'a Budget,
-    moved: RefCell<BTreeMap<SelectId, Vec<Arc<RawSeries>>>>,
-    held: RefCell<Vec<Reservation>>,
-}
-
-impl Resident<'_> {
-    fn stays(&self, select: &Select, labels: &Labels) -> bool {
-        self.generations.get(select.id.0 as usize).is_none_or(|generations| self.residence.stays(labels, generations))
-    }
-
-    /// Reads with leave to thin the series that stay: of the others all samples are sent.
-    fn thinning_resident<T>(&self, select: &Select, thin: Option<Thin<'_>>, read: impl FnOnce(Option<Thin<'_>>) -> T) -> T {
-        let Some(Thin { thinning, may_thin }) = thin else { return read(None) };
-        let may_thin = |labels: &Labels| may_thin(labels) && self.stays(select, labels);
-        read(Some(Thin { thinning, may_thin: &may_thin }))
-    }
-}
-
-impl SeriesSource for Resident<'_> {
-    fn select(&self, select: &Select, thin: Option<Thin<'_>>) -> Result<SeriesSet, SourceError> {
-        let all = self.thinning_resident(select, thin, |thin| self.source.select(select, thin))?.series;
-        let (stays, moved): (Vec<_>, Vec<_>) = all.into_iter().partition(|series| self.stays(select, &series.labels));
-        let cut = |series: Arc<RawSeries>| Arc::new(series.view().between(select.start_ms, select.end_ms).to_raw());
-        self.moved.borrow_mut().insert(select.id, moved.into_iter().map(cut).collect());
-        Ok(SeriesSet { series: stays })
-    }
-
-    fn has_mixed_types(&self, select: &Select) -> Result<bool, SourceError> {
-        self.source.has_mixed_types(select)
-    }
-
-    fn visit(&self, select: &Select, thin: Option<Thin<'_>>, visit: Visitor<'_>) -> Result<(), EvalError> {
-        let mut moved = Vec::new();
-        let mut each = |series: SeriesView<'_>| {
-            if self.stays(select, series.labels) {
-                return visit(series);
-            }
-            let raw = series.between(select.start_ms, select.end_ms).to_raw();
-            self.held.borrow_mut().push(self.budget.reserve(0, raw.heap_bytes() as u64)?);
-            moved.push(Arc::new(raw));
-            Ok(())
-        };
-        self.thinning_resident(select, thin, |thin| self.source.visit(select, thin, &mut each))?;
-        self.moved.borrow_mut().insert(select.id, moved);
-        Ok(())
-    }
-}
-
 impl Fragment {
     /// For each read the generations that decide whether its series stay: those that any selector looks at whose series meet its own.
-    fn generations_of_reads(&self, residence: &Residence) -> Vec<Range<usize>> {
+    pub(crate) fn generations_of_reads(&self, residence: &Residence) -> Vec<Range<usize>> {
         let mut together: Vec<BTreeSet<SelectId>> = Vec::new();
         for export in &self.exports {
             let mut reads = self.reads_of(*export);
@@ -197,59 +156,18 @@ impl Fragment {
         }
         generations
     }
-
-    /// As [`Fragment::execute`], of the series that stay; of those that moved the samples are sent.
-    ///
-    /// # Errors
-    /// Those of `send` alone.
-    pub fn execute_resident(
-        &self,
-        source: &dyn SeriesSource,
-        residence: &Residence,
-        budget: &Budget,
-        send: Send<'_>,
-    ) -> Result<(), EvalError> {
-        let generations = self.generations_of_reads(residence);
-        let resident = Resident { source, residence, generations, budget, moved: RefCell::default(), held: RefCell::default() };
-        let mut last = None;
-        self.execute(&resident, budget, &mut |frame| {
-            if frame.is_last() {
-                last = Some(frame);
-                return Ok(());
-            }
-            send(frame)
-        })?;
-        let moved = resident.moved.take();
-        for (select, mut series) in moved {
-            if let Some(label) = &self.label {
-                series = series.into_iter().map(|one| label.on(one)).collect();
-            }
-            send_samples(select, series, send)?;
-        }
-        last.map_or(Ok(()), send)
-    }
-}
-
-/// Sends moved series in pieces of a size that a message takes.
-fn send_samples(select: SelectId, series: Vec<Arc<RawSeries>>, send: Send<'_>) -> Result<(), EvalError> {
-    let (mut piece, mut bytes) = (Vec::new(), 0);
-    for one in series {
-        bytes += one.heap_bytes();
-        piece.push(one);
-        if bytes >= FRAME_BYTES {
-            send(Frame(Piece::Moved { select, series: std::mem::take(&mut piece) }))?;
-            bytes = 0;
-        }
-    }
-    if piece.is_empty() { Ok(()) } else { send(Frame(Piece::Moved { select, series: piece })) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::budget::Budget;
+    use crate::frame::{Frame, Piece};
     use crate::plan::QueryParams;
     use crate::plan::fragment::Distributed;
-    use crate::source::MemorySource;
+    use crate::source::{MemorySource, RawSeries};
+    use model::Labels;
+    use model::hash::placement_hash;
 
     const MINUTE_MS: i64 = 60_000;
     const KEY: u64 = 7;
@@ -309,7 +227,7 @@ mod tests {
                     }
                     Ok(())
                 };
-                distributed.fragment().execute_resident(shard, &residence, &Budget::default(), &mut take).expect("frames are taken");
+                distributed.fragment().execute_resident(shard, &residence, None, &Budget::default(), &mut take).expect("frames are taken");
             }
             let minutes = |t: &i64| t.div_euclid(MINUTE_MS);
             (run, times.first().map(minutes).zip(times.last().map(minutes)))

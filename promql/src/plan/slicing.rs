@@ -101,7 +101,7 @@ impl Plan {
                 if selects_one_name(self.select(*select)) { Metadata::OfRead(*select) } else { Metadata::Mixed }
             }
             NodeKind::Matrix { input: RangeInput::Subquery(inner), .. } | NodeKind::StepInvariant(inner) => of(*inner),
-            NodeKind::Aggregate { op: A::CountValues, .. } => Metadata::Mixed,
+            NodeKind::Aggregate { op: A::CountValues, .. } | NodeKind::Known(_) => Metadata::Mixed,
             NodeKind::Aggregate { op, input, grouping, without, .. } => {
                 let keeps_series = matches!(op, A::Topk | A::Bottomk | A::Limitk | A::LimitRatio);
                 if keeps_series || *without || grouping.iter().any(|name| is_metadata(name)) { of(*input) } else { Metadata::Absent }

@@ -9,9 +9,10 @@ mod numbers;
 #[cfg(test)]
 mod tests;
 
-use super::fragment::{Export, Fragment};
+use super::fragment::{Export, Fragment, Guard};
 use super::{Grid, Node, NodeId, NodeKind, Plan, QueryParams, RangeInput, TimeShift};
 use crate::ast::{Span, VectorMatching};
+use crate::eval::binary::side::Known;
 use crate::eval::function;
 use crate::plan::pushdown;
 use crate::source::labelled::CommonLabel;
@@ -64,6 +65,8 @@ struct WireFragment {
     exports: Vec<WireExport>,
     #[prost(message, optional, tag = "6")]
     label: Option<WireLabel>,
+    #[prost(message, repeated, tag = "7")]
+    guards: Vec<Guard>,
 }
 
 /// A label that all series have.
@@ -168,6 +171,8 @@ struct WireNode {
     fill_right: Option<f64>,
     #[prost(bool, tag = "24")]
     detects_resets: bool,
+    #[prost(bytes = "vec", repeated, tag = "25")]
+    rows: Vec<Vec<u8>>,
 }
 
 const NUMBER: u32 = 1;
@@ -180,6 +185,7 @@ const AGGREGATE: u32 = 7;
 const NEGATE: u32 = 8;
 const BINARY: u32 = 9;
 const STEP_INVARIANT: u32 = 10;
+const KNOWN: u32 = 11;
 
 impl Fragment {
     /// The fragment as bytes.
@@ -197,6 +203,7 @@ impl Fragment {
             selects: self.plan.selects.iter().map(select_to_wire).collect(),
             exports: self.exports.iter().map(export).collect(),
             label: self.label.as_ref().map(|CommonLabel { name, value }| WireLabel { name: name.clone(), value: value.clone() }),
+            guards: self.guards.clone(),
         };
         wire.encode_to_vec()
     }
@@ -222,7 +229,7 @@ impl Fragment {
         };
         let exports = wire.exports.iter().map(export).collect::<Result<Vec<_>, _>>()?;
         let label = wire.label.map(|WireLabel { name, value }| CommonLabel { name, value });
-        let fragment = Self { plan: Arc::new(Plan { nodes, selects, ..Plan::empty(params) }), exports, label };
+        let fragment = Self { plan: Arc::new(Plan { nodes, selects, ..Plan::empty(params) }), exports, label, guards: wire.guards };
         check::check(&fragment)?;
         Ok(fragment)
     }
@@ -299,6 +306,7 @@ fn node_to_wire(node: &Node) -> WireNode {
             }
         }
         NodeKind::StepInvariant(_) => wire.kind = STEP_INVARIANT,
+        NodeKind::Known(known) => (wire.kind, wire.rows) = (KNOWN, known.encode()),
     }
     wire
 }
@@ -353,7 +361,8 @@ fn kind_of(wire: WireNode) -> Result<NodeKind, FragmentError> {
             NodeKind::Binary { op, left: *left, right: *right, matching, return_bool: wire.return_bool }
         }
         (STEP_INVARIANT, [inner]) => NodeKind::StepInvariant(*inner),
-        (NUMBER..=STEP_INVARIANT, _) => return Err(malformed("wrong number of operands")),
+        (KNOWN, []) => NodeKind::Known(Known::Received(wire.rows.into())),
+        (NUMBER..=KNOWN, _) => return Err(malformed("wrong number of operands")),
         (other, _) => return Err(unknown(format!("operator {other}"))),
     })
 }

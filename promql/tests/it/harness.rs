@@ -1,7 +1,7 @@
 //! What the tests of rules share.
 
-use model::Matcher;
 use model::hash::{jump_hash, placement_hash};
+use model::{Generation, Matcher, ShardId};
 use promql::parse::{Options, parse_with};
 use promql::script::{Settings, run};
 use promql::{
@@ -103,7 +103,7 @@ pub(crate) fn ask<'s>(
             Ok(())
         };
         match residence {
-            Some(residence) => fragment.execute_resident(shard, residence, budget, take)?,
+            Some(residence) => fragment.execute_resident(shard, residence, None, budget, take)?,
             None => fragment.execute(shard, budget, take)?,
         }
         gather.add(answer)?;
@@ -157,6 +157,21 @@ pub(crate) fn placed(series: &[RawSeries], shards: u32, key: u64) -> Vec<MemoryS
         of_shards[jump_hash(placement_hash(&one.labels, key), shards) as usize].push(one.clone());
     }
     of_shards.into_iter().map(MemorySource::new).collect()
+}
+
+/// Shards of three generations, the second and the third from `from_ms` on, and what each holds.
+pub(crate) fn in_generations(series: &[RawSeries], sizes: [u64; 3], from_ms: [i64; 2], key: u64) -> (Vec<Generation>, Vec<MemorySource>) {
+    let shards = |size: u64| (0..size).map(ShardId).collect::<Vec<_>>();
+    let generation = |(number, (from_ms, size))| Generation { generation: number, rev: number, from_ms, shards: shards(size) };
+    let list = (1..).zip([i64::MIN, from_ms[0], from_ms[1]].into_iter().zip(sizes)).map(generation).collect();
+    let mut held = vec![Vec::new(); sizes.into_iter().max().unwrap_or(1) as usize];
+    let ends_ms = [i64::MIN, from_ms[0] - 1, from_ms[1] - 1, i64::MAX];
+    for one in series {
+        for (size, span) in sizes.into_iter().zip(ends_ms.windows(2)) {
+            held[jump_hash(placement_hash(&one.labels, key), size as u32) as usize].push(one.view().between(span[0], span[1]).to_raw());
+        }
+    }
+    (list, held.into_iter().map(MemorySource::new).collect())
 }
 
 /// All series of a source.

@@ -1,9 +1,8 @@
 //! Results depend on the data alone: not on how many shards answered, in which order, or which series lies where.
 
-use crate::harness::{agree, agree_in_parts, ask, check_shards, fingerprint, steps_of};
+use crate::harness::{agree, agree_in_parts, ask, check_shards, fingerprint, in_generations, steps_of};
+use model::Generation;
 use model::Labels;
-use model::hash::{jump_hash, placement_hash};
-use model::{Generation, ShardId};
 use promql::{
     Budget, Distributed, EvalError, Gather, GatheredSource, MemorySource, Options, Plan, QueryParams, RawSeries, Residence, Steps, Value,
     parse_with,
@@ -14,7 +13,7 @@ use std::collections::BTreeSet;
 const MINUTE_MS: i64 = 60_000;
 
 /// Queries over metrics `a_total`, `b_total` (counters) and `h_bucket`, all with `job` and `instance`.
-fn query() -> impl Strategy<Value = String> {
+pub(crate) fn query() -> impl Strategy<Value = String> {
     let selector = prop_oneof![Just("a_total"), Just("b_total"), Just("h_bucket"), Just("{__name__=~\"a_total|b_total\",job=\"j1\"}")];
     let leaf = (selector, 0..9_usize, 1..12_u32).prop_map(|(selector, kind, minutes)| match kind {
         0 | 1 => selector.to_owned(),
@@ -85,7 +84,7 @@ fn value() -> impl Strategy<Value = f64> {
     ]
 }
 
-fn data() -> impl Strategy<Value = Vec<RawSeries>> {
+pub(crate) fn data() -> impl Strategy<Value = Vec<RawSeries>> {
     let samples = prop::collection::vec(prop::option::weighted(0.85, value()), 16);
     prop::collection::vec(samples, 14).prop_map(|all| {
         let series = |(i, samples): (usize, Vec<Option<f64>>)| {
@@ -151,26 +150,6 @@ proptest! {
         check_shards(plan, &text, &series, key, &budget)?;
         prop_assert!(budget.reserve(promql::budget::SAMPLES_MAX_DEFAULT, 0).is_ok(), "all room is given back");
     }
-}
-
-/// Shards of three generations, the second and the third from `from_ms` on, and what each holds.
-fn in_generations(series: &[RawSeries], sizes: [u64; 3], from_ms: [i64; 2], key: u64) -> (Vec<Generation>, Vec<MemorySource>) {
-    let shards = |size: u64| (0..size).map(ShardId).collect::<Vec<_>>();
-    let generation = |(number, (from_ms, size))| Generation { generation: number, rev: number, from_ms, shards: shards(size) };
-    let list = (1..).zip([i64::MIN, from_ms[0], from_ms[1]].into_iter().zip(sizes)).map(generation).collect();
-    let mut held = vec![Vec::new(); sizes.into_iter().max().unwrap_or(1) as usize];
-    for one in series {
-        let [first, second] = from_ms.map(|from_ms| one.timestamps.partition_point(|t| *t < from_ms));
-        for (size, range) in sizes.into_iter().zip([0..first, first..second, second..one.timestamps.len()]) {
-            let (timestamps, values) = (one.timestamps[range.clone()].to_vec(), one.values[range].to_vec());
-            held[jump_hash(placement_hash(&one.labels, key), size as u32) as usize].push(RawSeries::floats(
-                one.labels.clone(),
-                timestamps,
-                values,
-            ));
-        }
-    }
-    (list, held.into_iter().map(MemorySource::new).collect())
 }
 
 /// What comes of a plan, or of some steps of it, where series lie on the shards of several generations.

@@ -13,18 +13,18 @@ const MINUTE_MS: i64 = 60_000;
 const TOPK: &str = "topk(scalar(sum(info)), info)";
 const NESTED: &str = "sum by (pod) (m * on (pod) group_left () info)";
 
-fn distributed(text: &str, params: QueryParams) -> Distributed {
+pub(crate) fn distributed(text: &str, params: QueryParams) -> Distributed {
     Distributed::new(Plan::new(&parse_with(text, Options::ALL).expect(text), params).expect(text))
 }
 
 /// A sample for each minute whose bit is set.
-fn series(labels: &[(&str, &str)], minutes: u16, factor: f64) -> RawSeries {
+pub(crate) fn series(labels: &[(&str, &str)], minutes: u16, factor: f64) -> RawSeries {
     let (times, values) = (0..16).filter(|m| minutes >> m & 1 == 1).map(|m| (m * MINUTE_MS, m as f64 * factor)).unzip();
     RawSeries::floats(Labels::from_pairs(labels.iter().copied()), times, values)
 }
 
 /// The metrics `m` and `info`. A few series make the join ambiguous, or have histograms.
-fn data() -> impl Strategy<Value = Vec<RawSeries>> {
+pub(crate) fn data() -> impl Strategy<Value = Vec<RawSeries>> {
     let pod = || select(vec!["a", "b", "c", "d", ""]);
     let extra = prop_oneof![30 => Just(("team", "")), 1 => select(vec![("team", "x"), ("team", "z"), ("__type__", "gauge")])];
     let many = (pod(), select(vec!["0", "1"]), extra, any::<u16>(), -3.0..3.0, prop::bool::weighted(0.02));
@@ -42,7 +42,7 @@ fn data() -> impl Strategy<Value = Vec<RawSeries>> {
     (prop::collection::vec(many, 0..12), prop::collection::vec(one, 0..5)).prop_map(|(many, one)| [many, one].concat())
 }
 
-fn query() -> impl Strategy<Value = String> {
+pub(crate) fn query() -> impl Strategy<Value = String> {
     let aggregation = select(vec!["sum", "sum by (team)", "avg by (cpu, team)", "count by (pod)", "max by (cpu)", "stddev by (team)"]);
     let many = select(vec!["m", "rate(m[3m])", "last_over_time(m[2m])", "m offset 1m", "info"]);
     let one = select(vec![
@@ -56,9 +56,10 @@ fn query() -> impl Strategy<Value = String> {
         TOPK,
         "vector(2)",
     ]);
-    let operator = select(vec!["*", "/", "-", "> bool", "<"]);
+    let operator = select(vec!["*", "/", "-", "> bool", "<", "and", "unless"]);
     (aggregation, many, operator, one, select(vec!["", "team"]), any::<bool>()).prop_map(
         |(aggregation, many, op, one, include, swapped)| match swapped && op != "<" {
+            _ if matches!(op, "and" | "unless") => format!("{aggregation} ({many} {op} on (pod) ({one}))"),
             true => format!("{aggregation} (({one}) {op} on (pod) group_right ({include}) {many})"),
             false => format!("{aggregation} ({many} {op} on (pod) group_left ({include}) ({one}))"),
         },
@@ -124,6 +125,7 @@ fn joins_that_read_names_or_whole_label_sets_stay_at_the_root() {
         "sum by (__name__) (m > on (pod) group_left () info)",
         "sum(m * ignoring (cpu) group_left () info)",
         "sum(m * on (pod) info)",
+        "sum(m or on (pod) info)",
         "sum(info < on (pod) group_right () m)",
         "sum({pod=\"a\"} * on (pod) group_left () info)",
         "sum(m * on (pod) group_left () info(info))",

@@ -15,7 +15,7 @@ fn values(query: &str, params: QueryParams) -> Vec<f64> {
     let one = |i: u32| RawSeries::floats(Labels::from_pairs([("__name__", "m"), ("pod", &*format!("pod-{i}"))]), vec![0], vec![i.into()]);
     let shards = placed(&(0..10).map(one).collect::<Vec<_>>(), 2, 42);
     let distributed = Distributed::new(Plan::new(&parse_with(query, Options::ALL).expect("a query"), params).expect("a plan"));
-    assert!(!distributed.explain(query).operator.is_empty());
+    assert!(!distributed.explain(query, &[]).operator.is_empty());
     match over_the_wire(&distributed, query, &shards, &Budget::default()).expect("an answer").value {
         Value::Vector { samples, .. } => samples.iter().filter_map(|sample| sample.value.as_float()).collect(),
         Value::Matrix(series) => series.iter().filter_map(|one| Some(one.points.last()?.1)).collect(),

@@ -13,6 +13,7 @@ mod metric_types;
 mod order;
 mod promqltest;
 mod reset_hints;
+mod rounds;
 mod semantics;
 mod semantics_aggregate;
 mod semantics_edge_cases;

@@ -1,15 +1,17 @@
 //! What a source leaves out because no window parts it changes nothing: neither the answer, nor what is counted.
 
-use crate::harness::{evaluate, fingerprint, over_the_wire};
+use crate::harness::{all_series, evaluate, fingerprint, in_generations, over_the_wire};
+use crate::joins::distributed;
 use crate::promqltest::{SCRIPTS, script};
-use model::{Generation, Gist, Labels, ShardId, WindowRow};
+use crate::rounds::{Cluster, SPREAD};
+use model::{Gist, Labels, WindowRow};
 use promql::ast::ValueType;
 use promql::functions::FUNCTIONS;
 use promql::parse::{Options, parse_with};
 use promql::script::{Settings, run};
 use promql::{
-    Budget, Distributed, EvalError, MemorySource, Plan, QueryOutput, QueryParams, RawSeries, Residence, Select, SeriesSet, SeriesSource,
-    SeriesView, SourceError, Stats, Thin, Visitor,
+    Budget, Distributed, EvalError, HistogramSample, MemorySource, Plan, QueryOutput, QueryParams, RawSeries, Select, SeriesSet,
+    SeriesSource, SeriesView, SourceError, Stats, Thin, Visitor,
 };
 use proptest::prelude::*;
 use std::cell::{Cell, RefCell};
@@ -49,8 +51,8 @@ fn meets(row: &WindowRow, first_ms: i64, last_ms: i64) -> bool {
 impl Paged<'_> {
     /// A series without what `thin` gives leave to leave out.
     fn thinned(&self, series: SeriesView<'_>, thin: Option<Thin<'_>>) -> RawSeries {
-        let Some(Thin { thinning, may_thin }) = thin else { return series.to_raw() };
-        if !series.histograms.is_empty() || !series.start_timestamps.is_empty() || !may_thin(series.labels) {
+        let Some(thinning) = thin else { return series.to_raw() };
+        if !series.histograms.is_empty() || !series.start_timestamps.is_empty() {
             return series.to_raw();
         }
         let mut left = RawSeries { labels: series.labels.clone(), ..RawSeries::default() };
@@ -153,17 +155,6 @@ fn source_of(series: Vec<Vec<(i64, f64)>>) -> MemorySource {
     MemorySource::new(series.into_iter().enumerate().map(one).collect())
 }
 
-/// What a shard answers, in bytes, without the frame that tells what it took.
-fn frames(distributed: &Distributed, source: &dyn SeriesSource, residence: &Residence) -> Vec<Vec<u8>> {
-    let mut frames = Vec::new();
-    let taken = distributed.fragment().execute_resident(source, residence, &Budget::default(), &mut |frame| {
-        frames.extend((!frame.is_last()).then(|| frame.encode()));
-        Ok(())
-    });
-    taken.expect("frames are taken");
-    frames
-}
-
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(3_000))]
 
@@ -184,16 +175,50 @@ proptest! {
         let paged = Paged::new(&source, page);
         let whole = all_of(distributed.evaluate(&text, &[&source], &Budget::default()));
         prop_assert_eq!(&all_of(distributed.evaluate(&text, &[&paged], &Budget::default())), &whole);
-
-        // While series move to other shards.
-        let generation = |generation, from_ms, shards: &[u64]| {
-            Generation { generation, rev: generation, from_ms, shards: shards.iter().copied().map(ShardId).collect() }
-        };
-        let list = [generation(1, i64::MIN, &[0]), generation(2, start_ms - 50_000, &[0, 1])];
-        if let Some(residence) = Residence::between(&list, 7, i64::MIN, i64::MAX) {
-            prop_assert_eq!(frames(&distributed, &paged, &residence), frames(&distributed, &source, &residence));
-        }
     }
+
+    #[test]
+    fn c8_moved_series_answer_alike_whatever_is_left_out_of_their_parts(
+        text in query(),
+        series in prop::collection::vec(series(), 1..4),
+        (page, key, kind_of_last_part) in (1..9_usize, any::<u64>(), 0..4_u8),
+        (from_ms, length_ms) in (0..300_000_i64, 1..100_000_i64),
+        (start_ms, step_ms, steps) in (0..400_000_i64, 50_000..200_000_i64, 0..4_i64),
+    ) {
+        let mut series = all_series(&source_of(series));
+        // A sender begins to send start times or histograms, which one shard has while another leaves floats out.
+        for one in &mut series {
+            let last_part = one.timestamps.partition_point(|t| *t < from_ms + length_ms);
+            if kind_of_last_part == 0 {
+                one.start_timestamps = (0..one.timestamps.len()).map(|i| if i < last_part { 0 } else { from_ms + length_ms - 1 }).collect();
+            } else if kind_of_last_part == 1 {
+                one.values.truncate(last_part);
+                let histogram = |timestamp_ms| HistogramSample { timestamp_ms, start_ms: 0, histogram: Arc::default() };
+                one.histograms = one.timestamps.drain(last_part..).map(histogram).collect();
+            }
+        }
+        let times = if steps == 0 { QueryParams::instant(start_ms) } else { QueryParams::range(start_ms, start_ms + steps * step_ms, step_ms) };
+        let distributed = distributed(&text, QueryParams { use_start_timestamps: true, ..times });
+        let whole = fingerprint(distributed.evaluate(&text, &[&MemorySource::new(series.clone())], &Budget::default()));
+        // Some series return to their first shard, whose pages then span the samples of another.
+        let (list, shards) = in_generations(&series, [1, 3, 2], [from_ms, from_ms + length_ms], key);
+        let paged: Vec<Paged<'_>> = shards.iter().map(|shard| Paged::new(shard, page)).collect();
+        let cluster = Cluster { shards: paged.iter().map(|shard| shard as _).collect(), list: &list, key };
+        prop_assert_eq!(fingerprint(cluster.evaluate(distributed, &text, SPREAD, &Budget::default()).output), whole, "{}", text);
+    }
+}
+
+#[test]
+fn c8_moved_series_skip_pages() {
+    let counter = |n: i64| (1..=1_000).map(|i| (i * 15_000, (i * n) as f64)).collect();
+    let (list, shards) = in_generations(&all_series(&source_of((0..20).map(counter).collect())), [1, 2, 2], [7_500_001, 20_000_000], 7);
+    let paged: Vec<Paged<'_>> = shards.iter().map(|shard| Paged::new(shard, 100)).collect();
+    let (text, params) = ("sum(increase(m[5h]))", QueryParams::instant(15_000_000));
+    let cluster = Cluster { shards: paged.iter().map(|shard| shard as _).collect(), list: &list, key: 7 };
+    let evaluated = cluster.evaluate(distributed(text, params), text, SPREAD, &Budget::default());
+    assert_eq!(evaluated.output.unwrap().stats.samples_read, 20_000);
+    // The page before the new generation ends at its edge.
+    assert_eq!(paged.iter().map(|shard| shard.left_out.get()).sum::<usize>(), 20 * 9 * 98);
 }
 
 #[test]

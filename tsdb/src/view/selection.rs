@@ -1,9 +1,9 @@
 //! Looks up series once, so that several threads can each read some of them.
 
-use super::{ReadError, ReadView, SelectedSeries, Thin, TimeRange, Wanted};
+use super::{ReadError, ReadView, SelectedSeries, TimeRange, Wanted};
 use crate::store::IndexedLabels;
 use model::labels::METRIC_NAME;
-use model::{Labels, MatchOp, Matcher};
+use model::{Labels, MatchOp, Matcher, Thinning};
 use parking_lot::Mutex;
 use roaring::RoaringBitmap;
 use std::ops::{ControlFlow, Range};
@@ -39,7 +39,9 @@ pub struct Detail<'a> {
     /// With `newest_only`: the value of the newest sample does not matter, only whether it is a stale marker.
     pub counts_only: bool,
     /// See [`ReadView::select_thinned`].
-    pub thinning: Option<Thin<'a>>,
+    pub thinning: Option<&'a Thinning>,
+    /// Series of which it says no are left out before their samples are read.
+    pub is_wanted: Option<&'a dyn Fn(&Labels) -> bool>,
     /// The sorted names of the labels that are needed, or `None` for all.
     pub label_names: Option<&'a [String]>,
 }

@@ -91,3 +91,6 @@ pub const LEVEL_SAFE_DEFAULTS: u32 = 13;
 
 /// The checkpoint of the meta group is compressed as a stream.
 pub const LEVEL_COMPRESSED_STATE: u32 = 13;
+
+/// Queries may read moved series in passes, and send the side of a join to the shards.
+pub const LEVEL_QUERY_ROUNDS: u32 = 13;

@@ -8,10 +8,10 @@ use futures::TryFutureExt;
 use futures::future::{BoxFuture, Either};
 use model::{ShardId, StoreId};
 use promql::budget::Reservation;
-use promql::{Budget, DecodeError, EvalError, Frame, Residence, Residents};
-use proto::node::{ExecuteFrame, ExecuteReport, ExecuteRequest, GenerationShards};
+use promql::{Budget, DecodeError, EvalError, Frame, Pass, Residence, Residents, SENT_BYTES_MAX};
+use proto::node::{ExecuteFrame, ExecuteReport, ExecuteRequest, GenerationShards, HashPass};
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use storage::read::downloads::Downloaded;
 use storage::read::execute::{ExecuteSpec, Execution, Report, Streamed};
@@ -21,6 +21,7 @@ use storage::read::route::Route;
 use storage::read::scatter::{client_of, error_of, wait_for, wait_to_retry};
 use storage::read::stale::{ShardRead, StaleReads, local_replica};
 use storage::shard::LocalShard;
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 /// The share of one shard.
@@ -61,7 +62,7 @@ pub struct Question {
     /// What they compute.
     pub spec: ExecuteSpec,
     /// The fragment as bytes, once another node was asked.
-    pub encoded: OnceLock<bytes::Bytes>,
+    pub encoded: OnceCell<bytes::Bytes>,
     /// When a shard is given up.
     pub deadline: Instant,
     /// Room for what comes from other nodes.
@@ -205,14 +206,17 @@ impl Question {
         Box::pin(async move {
             let _stage = span::stage_at("remote_read", StageSite { node: store, shard });
             let mut client = client_of(node.storage(), shard, store)?;
+            let fragment = self.encoded.get_or_try_init(|| self.encode(node, shard)).await?.clone();
+            // The other node holds the request even while it waits for memory, so this node pays for it.
+            let held = self.budget.reserve(0, fragment.len() as u64).map_err(ReadError::OverBudget)?;
             let left = deadline.saturating_duration_since(Instant::now());
-            let message = self.message(node, shard, left);
+            let message = self.message(node, shard, fragment, left);
             let response = async {
                 let mut rest = client.execute(request(message, left)).await?.into_inner();
                 loop {
                     let first = rest.message().await?;
                     if first.as_ref().is_none_or(|frame| !frame.restart) {
-                        return Ok(Response { store, first, rest: Box::new(rest) });
+                        return Ok(Response { store, first, rest: Box::new(rest), held });
                     }
                 }
             };
@@ -222,7 +226,7 @@ impl Question {
 
     async fn receive(&self, node: &QueryHandle, shard: ShardId, response: Response, deadline: Instant) -> Result<ShardAnswer, ReadError> {
         let unavailable = |reason: String| ReadError::Unavailable { shard, reason };
-        let Response { store, mut first, mut rest } = response;
+        let Response { store, mut first, mut rest, held: _held } = response;
         let frames = async {
             let mut answer = Unfinished::new(shard, store);
             loop {
@@ -254,7 +258,21 @@ impl Question {
         wait_for(node.storage(), shard, store, deadline, frames).await
     }
 
-    fn message(&self, node: &QueryHandle, shard: ShardId, left: Duration) -> ExecuteRequest {
+    async fn encode(&self, node: &QueryHandle, shard: ShardId) -> Result<bytes::Bytes, ReadError> {
+        let fragment = Arc::clone(&self.spec.fragment);
+        if !fragment.has_sides() {
+            return Ok(fragment.encode().into());
+        }
+        let encoded = node.workers_for(&self.memory).run(move || fragment.encode()).await;
+        let encoded = encoded.map_err(|error| ReadError::Unavailable { shard, reason: error.to_string() })?;
+        // A message has no room for more.
+        if encoded.len() as u64 > 2 * SENT_BYTES_MAX {
+            return Err(ReadError::OverBudget(EvalError::TooManyBytes { limit_bytes: 2 * SENT_BYTES_MAX }));
+        }
+        Ok(encoded.into())
+    }
+
+    fn message(&self, node: &QueryHandle, shard: ShardId, fragment: bytes::Bytes, left: Duration) -> ExecuteRequest {
         let residence = self.spec.residence.as_deref();
         let to_wire = |Residents { from_ms, shards }: &Residents| GenerationShards {
             from_ms: *from_ms,
@@ -265,7 +283,8 @@ impl Question {
             workspace: self.workspace.clone(),
             shard: shard.0,
             known_revision: self.spec.known_revision,
-            fragment: self.encoded.get_or_init(|| self.spec.fragment.encode().into()).clone(),
+            fragment,
+            pass: self.spec.pass.map(|Pass { first_hash, last_hash, bytes_max }| HashPass { first_hash, last_hash, bytes_max }),
             placement_key: residence.map_or(0, |residence| residence.key),
             generations: residence.map(|residence| residence.generations.iter().map(to_wire).collect()).unwrap_or_default(),
             samples_max: self.spec.samples_max,
@@ -302,6 +321,8 @@ struct Response {
     /// `None` if the response has ended without a frame.
     first: Option<ExecuteFrame>,
     rest: Box<tonic::Streaming<ExecuteFrame>>,
+    /// The memory of the request.
+    held: Reservation,
 }
 
 /// An answer that is still coming.
@@ -357,6 +378,7 @@ pub fn spec_of(request: &ExecuteRequest) -> Result<ExecuteSpec, tonic::Status> {
     Ok(ExecuteSpec {
         fragment: Arc::new(fragment),
         residence,
+        pass: request.pass.map(|HashPass { first_hash, last_hash, bytes_max }| Pass { first_hash, last_hash, bytes_max }),
         known_revision: request.known_revision,
         barriers: None,
         skips_barrier: request.skips_barrier,

@@ -9,6 +9,7 @@ use crate::metric_types::Lookup;
 use futures::StreamExt;
 use futures::future::try_join_all;
 use futures::stream;
+use meta::LEVEL_QUERY_ROUNDS;
 use model::generation::Generation;
 use model::limits::SHARDS_PER_WORKSPACE_MAX;
 use model::time::DisplayDuration;
@@ -19,16 +20,17 @@ use promql::error::{EvalError, PlanError};
 use promql::plan::{Plan, QueryParams};
 use promql::source::{GatheredSource, RawSeries, SelectId};
 use promql::value::QueryOutput;
-use promql::{Distributed, Fragment, Frame, Gather, ParseErrors, Residence, Steps};
+use promql::{Distributed, Fragment, Frame, Gather, JoinAtShards, Next, ParseErrors, Pass, Residence, Rounds, Spread, Steps};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use storage::read::changes::Versions;
 use storage::read::execute::ExecuteSpec;
 use storage::read::fragment_service::{Found, ReadError, ReadKind, ReadSpec};
 use storage::read::memory::{Claim, setting_hint};
 use storage::read::scatter::{newer_map, scatter, shards_in_range};
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 /// Slices of time into which a query that needs too much memory is cut, at most.
@@ -120,8 +122,10 @@ pub struct Job<'a> {
 pub struct Answer {
     /// Value, warnings, infos.
     pub output: QueryOutput,
-    /// What each shard did, once for each slice of time.
+    /// What each shard did, once for each slice of time and each round.
     pub shards: Vec<ShardStats>,
+    /// The joins that shards computed.
+    pub joins: Vec<JoinAtShards>,
     /// Entries of each shard that it is known to include.
     pub versions: Versions,
     /// Whether samples of some shards are missing, which a warning tells.
@@ -164,16 +168,22 @@ pub async fn evaluate(node: &QueryHandle, workspaces: &Federation, job: Job<'_>)
         missing: BTreeSet::new(),
         cold_warnings: BTreeMap::new(),
         asked: BTreeSet::new(),
+        is_spread: false,
+        is_frugal: false,
     };
     let plan = &job.plan;
-    let mut slices = 1;
+    let (mut slices, mut joins) = (1, Vec::new());
     let (samples_needed, mut output) = loop {
         match run.runs(slices).await {
-            Err(error @ QueryError::Eval(EvalError::TooManyBytes { .. })) if slices < SLICES_MAX.min(plan.steps()) => {
-                if !run.can_be_sliced().await? {
-                    return Err(error);
+            Err(QueryError::Eval(error @ (EvalError::TooManyBytes { .. } | EvalError::TooManySamples))) => {
+                let lacks_bytes = error != EvalError::TooManySamples;
+                if lacks_bytes && slices < SLICES_MAX.min(plan.steps()) && run.can_be_sliced().await? {
+                    slices *= 4;
+                } else if run.is_spread && !run.is_frugal && (lacks_bytes || plan.has_streamed_joins()) {
+                    run.is_frugal = true;
+                } else {
+                    return Err(error.into());
                 }
-                slices *= 4;
             }
             Err(QueryError::Read(ReadError::StaleMap { shard })) if Instant::now() < job.deadline => run.refresh(shard).await?,
             // A node of another version does not know the operators: the samples are brought here.
@@ -183,6 +193,7 @@ pub async fn evaluate(node: &QueryHandle, workspaces: &Federation, job: Job<'_>)
             }
             other => {
                 let steps = other?;
+                joins = steps.joins().to_vec();
                 break (steps.samples_needed(), steps.output(job.text));
             }
         }
@@ -190,7 +201,7 @@ pub async fn evaluate(node: &QueryHandle, workspaces: &Federation, job: Job<'_>)
     let is_partial = !run.missing.is_empty();
     output.warnings.extend(run.partial_warning());
     output.warnings.extend(run.cold_warnings.into_values().take(COLD_WARNINGS_MAX));
-    Ok(Answer { output, shards: run.shards, versions: run.versions, is_partial, samples_needed })
+    Ok(Answer { output, shards: run.shards, joins, versions: run.versions, is_partial, samples_needed })
 }
 
 /// One query on its way.
@@ -202,11 +213,15 @@ struct Run<'a> {
     shards: Vec<ShardStats>,
     /// Entries of each shard that every part of the answer includes.
     versions: Versions,
-    /// Shards that did not answer.
+    /// Shards that did not answer. They are not asked again.
     missing: BTreeSet<ShardId>,
     /// Why those of them that lack cold days did not.
     cold_warnings: BTreeMap<ShardId, String>,
     asked: BTreeSet<ShardId>,
+    /// Whether an attempt has read several shards.
+    is_spread: bool,
+    /// Whether shards are asked one at a time, and joins run at the shards whatever their size. This is the last attempt.
+    is_frugal: bool,
 }
 
 impl Run<'_> {
@@ -264,54 +279,78 @@ impl Run<'_> {
 
     /// Evaluates all steps of `plan`.
     async fn steps(&mut self, plan: Plan) -> Result<Steps, QueryError> {
-        let distributed = Arc::new(self.cut(plan));
-        let mut gather = Gather::new(&distributed, &self.job.budget);
+        let distributed = self.cut(plan);
+        let spread = self.spread(&distributed);
+        self.is_spread |= spread.is_some();
+        let mut rounds = Box::new(Rounds::new(distributed, spread, &self.job.budget));
+        loop {
+            match self.round(rounds).await? {
+                Next::Ask(next) => rounds = next,
+                Next::Done(steps) => return Ok(*steps),
+            }
+        }
+    }
+
+    /// Returns how the shards of a plan are spread, if they are several and the cluster has no node of 0.5.0.
+    fn spread(&self, distributed: &Distributed) -> Option<Spread> {
+        let (after_ms, to_ms) = distributed.fragment().time_range()?;
+        let of_member = |member: &Member| shards_in_range(&member.workspace.record, after_ms.saturating_add(1), to_ms);
+        let shards: Vec<ShardId> = self.members.iter().flat_map(of_member).collect();
+        (shards.len() > 1 && self.node.cluster().meta().get().level >= LEVEL_QUERY_ROUNDS).then(|| {
+            let remote_shards = shards.iter().filter(|shard| self.node.storage().answering(**shard).is_none()).count();
+            Spread { shards: shards.len(), remote_shards, is_frugal: self.is_frugal }
+        })
+    }
+
+    /// Asks the shards for one round, and ends it.
+    async fn round(&mut self, mut rounds: Box<Rounds>) -> Result<Next, QueryError> {
         let (mut unmerged, mut unmerged_bytes) = (Vec::new(), 0);
-        if let Some(range) = distributed.fragment().time_range() {
-            let questions = self.questions(&distributed, range)?;
-            let here = self.steps_here(&distributed, &questions).await?;
+        let workers = self.node.workers_for(&self.job.memory);
+        if let Some(range) = rounds.distributed().fragment().time_range() {
+            let questions = self.questions(&rounds, range)?;
+            let here = if rounds.pass().is_none() { self.steps_here(rounds.distributed(), &questions).await? } else { Here::Elsewhere };
             self.asked.extend(questions.iter().flat_map(|(_, shards)| shards));
             let first_attempt = match here {
-                Here::Done(steps) => return Ok(steps),
+                Here::Done(steps) => return Ok(Next::Done(steps)),
                 Here::Failed => 1,
                 Here::Elsewhere => 0,
             };
             let node = self.node;
             let mut asks = Vec::new();
             for (question, shards) in &questions {
-                let shards = shards.iter().filter(|shard| !self.cold_warnings.contains_key(shard));
+                let shards = shards.iter().filter(|shard| !self.missing.contains(shard));
                 asks.extend(shards.map(|shard| async move { (*shard, question.ask(node, *shard, first_attempt).await) }));
             }
-            let mut answers = stream::iter(asks).buffer_unordered(SHARDS_PER_WORKSPACE_MAX as usize);
+            let mut answers = stream::iter(asks).buffer_unordered(if self.is_frugal { 1 } else { SHARDS_PER_WORKSPACE_MAX as usize });
             while let Some((shard, answer)) = answers.next().await {
-                match answer {
-                    Ok(None) => {
-                        self.missing.insert(shard);
-                    }
-                    Ok(Some(answer)) => {
-                        // Large answers are merged while other shards still compute.
-                        if unmerged_bytes >= UNMERGED_BYTES_MAX {
-                            let earlier = std::mem::take(&mut unmerged);
-                            gather =
-                                compute(node.workers_for(&self.job.memory), move || add(&mut gather, earlier).map(|()| gather)).await??;
-                            unmerged_bytes = 0;
-                        }
-                        unmerged_bytes += answer.frames.iter().map(Frame::heap_bytes).sum::<u64>();
-                        unmerged.push(self.noted(answer));
-                    }
-                    Err(ReadError::Unavailable { .. }) if self.job.partial_response => {
-                        self.missing.insert(shard);
-                    }
-                    Err(ReadError::Cold { reason }) if self.job.partial_response => self.leave_out(shard, reason),
-                    Err(ReadError::OverBudget(error)) => return Err(error.into()),
-                    Err(error) => return Err(error.into()),
+                let Some(answer) = self.accept(shard, answer)? else { continue };
+                unmerged_bytes += answer.frames.iter().map(Frame::heap_bytes).sum::<u64>();
+                unmerged.push(self.noted(answer));
+                // Large answers are merged while other shards still compute.
+                if unmerged_bytes >= UNMERGED_BYTES_MAX || self.is_frugal {
+                    let answers = std::mem::take(&mut unmerged);
+                    rounds = compute(workers, move || add(answers, |frames| rounds.add(frames)).map(|()| rounds)).await??;
+                    unmerged_bytes = 0;
                 }
             }
             drop(answers);
             self.shards.sort_by_key(|stats| stats.shard);
         }
-        let finish = move || add(&mut gather, unmerged).and_then(|()| gather.finish_steps(&distributed));
-        Ok(compute(self.node.workers_for(&self.job.memory), finish).await??)
+        Ok(compute(workers, move || add(unmerged, |frames| rounds.add(frames)).and_then(|()| rounds.advance())).await??)
+    }
+
+    /// Returns the answer of a shard, or `None` if the query continues without it.
+    fn accept(&mut self, shard: ShardId, answer: Result<Option<ShardAnswer>, ReadError>) -> Result<Option<ShardAnswer>, QueryError> {
+        match answer {
+            Ok(Some(answer)) => return Ok(Some(answer)),
+            Ok(None) => {}
+            Err(ReadError::Unavailable { .. }) if self.job.partial_response => {}
+            Err(ReadError::Cold { reason }) if self.job.partial_response => self.leave_out(shard, reason),
+            Err(ReadError::OverBudget(error)) => return Err(error.into()),
+            Err(error) => return Err(error.into()),
+        }
+        self.missing.insert(shard);
+        Ok(None)
     }
 
     /// Divides a plan between the shards and this node.
@@ -339,14 +378,14 @@ impl Run<'_> {
         let (mut gather, distributed) = (Gather::new(distributed, &self.job.budget), Arc::clone(distributed));
         let answer = question.ask_here(self.node, local, move |answer| {
             let ShardAnswer { frames, held, stats } = answer;
-            let steps = add(&mut gather, vec![(frames, held)]).and_then(|()| gather.finish_steps(&distributed));
+            let steps = add(vec![(frames, held)], |frames| gather.add(frames)).and_then(|()| gather.finish_steps(&distributed));
             (stats, steps)
         });
         let Ok(answer) = question.read_of(self.node, *only).while_majority(Box::pin(answer)).await else { return Ok(Here::Failed) };
         match answer {
             Ok((stats, steps)) => {
                 self.note(stats);
-                Ok(Here::Done(steps?))
+                Ok(Here::Done(Box::new(steps?)))
             }
             Err(ReadError::Unavailable { .. }) => Ok(Here::Failed),
             Err(ReadError::Cold { reason }) if self.job.partial_response => {
@@ -378,18 +417,27 @@ impl Run<'_> {
     }
 
     /// What each workspace that can hold a selected series is asked, and which of its shards.
-    fn questions(&self, distributed: &Distributed, range: (i64, i64)) -> Result<Vec<(Question, BTreeSet<ShardId>)>, QueryError> {
+    fn questions(&self, rounds: &Rounds, range: (i64, i64)) -> Result<Vec<(Question, BTreeSet<ShardId>)>, QueryError> {
         let mut questions = Vec::with_capacity(self.members.len());
         for member in &self.members {
-            if let Some(fragment) = member.fragment(distributed.fragment()) {
+            if let Some(fragment) = member.fragment(rounds.distributed().fragment()) {
                 let shards = shards_in_range(&member.workspace.record, range.0.saturating_add(1), range.1);
-                questions.push((self.question(member, fragment, range)?, shards));
+                let question = self.question(member, fragment, rounds.pass(), range)?;
+                if question.spec.residence.is_some() || !rounds.is_for_moved_series() {
+                    questions.push((question, shards));
+                }
             }
         }
         Ok(questions)
     }
 
-    fn question(&self, member: &Member, fragment: Fragment, (after_ms, until_ms): (i64, i64)) -> Result<Question, QueryError> {
+    fn question(
+        &self,
+        member: &Member,
+        fragment: Fragment,
+        pass: Option<Pass>,
+        (after_ms, until_ms): (i64, i64),
+    ) -> Result<Question, QueryError> {
         let workspace = &member.workspace.record;
         let list = member.workspace.generations.as_ref().map_err(|_| QueryError::Aborted)?;
         let residence = Residence::between(list.as_slice(), workspace.placement_key, after_ms, until_ms);
@@ -401,10 +449,11 @@ impl Run<'_> {
         let threads_max = if self.job.memory.downloads().is_allowed() { usize::MAX } else { base::compute::cores() };
         Ok(Question {
             workspace: workspace.id.clone(),
-            encoded: OnceLock::new(),
+            encoded: OnceCell::new(),
             spec: ExecuteSpec {
                 fragment: Arc::new(fragment),
                 residence: residence.map(Arc::new),
+                pass,
                 known_revision: workspace.decided_rev,
                 barriers: member.barriers.clone(),
                 skips_barrier: false,
@@ -487,18 +536,18 @@ type Frames = (Vec<Frame>, Vec<Reservation>);
 /// What came of an evaluation at the only shard.
 enum Here {
     /// The value.
-    Done(Steps),
+    Done(Box<Steps>),
     /// The replica of this node cannot be read now.
     Failed,
     /// There are more shards, or there is no replica here.
     Elsewhere,
 }
 
-fn add(gather: &mut Gather, answers: Vec<Frames>) -> Result<(), EvalError> {
+fn add(answers: Vec<Frames>, mut merge: impl FnMut(Vec<Frame>) -> Result<(), EvalError>) -> Result<(), EvalError> {
     answers.into_iter().try_for_each(|(frames, held)| {
         // The merged result reserves its own memory.
         drop(held);
-        gather.add(frames)
+        merge(frames)
     })
 }
 

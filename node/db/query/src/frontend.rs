@@ -19,7 +19,7 @@ use model::Timestamp;
 use model::time::DisplayDuration;
 use promql::ast::Expr;
 use promql::plan::{Plan, QueryParams};
-use promql::{Distributed, EvalError, ExplainedNode};
+use promql::{Distributed, EvalError, ExplainedNode, JoinAtShards};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::read::changes::ShardChanges;
@@ -166,7 +166,6 @@ async fn run_charged(
     check_length(workspaces, &plan)?;
     let ranges = plan.spans().map(|(after_ms, to_ms)| (after_ms.saturating_add(1), to_ms));
     let gaps = crate::gaps::Gaps::find(workspaces, ranges).check(request.partial_response)?;
-    let explained = request.explain.then(|| Distributed::new(plan.clone()).explain(&request.text));
     let prepared = began.elapsed();
     let deadline = began + request.timeout;
     let active = node.active().enter(info(node, workspaces, &request));
@@ -192,7 +191,8 @@ async fn run_charged(
     let (answer, queued) = (answer?, attempts.queued());
     memory.pin(answer.result.heap_bytes());
     metrics::observe_query(began.elapsed());
-    let Answered { result, shards, is_partial } = answer;
+    let Answered { result, shards, joins, is_partial } = answer;
+    let explained = request.explain.then(|| Distributed::new(plan.clone()).explain(&request.text, &joins));
     let timings = Timings { queued, prepared, evaluated: began.elapsed() - prepared - queued };
     let downloaded = attempts.downloaded();
     log::note(node, workspaces, &request, result.stats.samples_queryable, downloaded, &timings);
@@ -343,12 +343,13 @@ fn parts(of: u64, weights: &[u64]) -> Vec<u64> {
 struct Answered {
     result: QueryResult,
     shards: Vec<ShardStats>,
+    joins: Vec<JoinAtShards>,
     is_partial: bool,
 }
 
 impl From<engine::Answer> for Answered {
     fn from(answer: engine::Answer) -> Self {
-        Self { result: answer.output.into(), shards: answer.shards, is_partial: answer.is_partial }
+        Self { result: answer.output.into(), shards: answer.shards, joins: answer.joins, is_partial: answer.is_partial }
     }
 }
 
@@ -395,7 +396,7 @@ impl Query<'_> {
             }
             // Evaluation waits for the newer map; what is kept belongs to the older one.
             Err(QueryError::Read(ReadError::StaleMap { .. })) => Ok(self.evaluate_plan(plan).await?.into()),
-            result => Ok(Answered { result: result?, shards: Vec::new(), is_partial: false }),
+            result => Ok(Answered { result: result?, shards: Vec::new(), joins: Vec::new(), is_partial: false }),
         }
     }
 

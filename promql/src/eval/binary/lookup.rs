@@ -68,7 +68,7 @@ pub(super) fn join(
 }
 
 /// Returns the row of each set of matching labels, or `None` if two rows have the same.
-pub(super) fn partners(one: &Block, grouping: Grouping<'_>) -> Option<FastMap<Box<[u8]>, usize>> {
+fn partners(one: &Block, grouping: Grouping<'_>) -> Option<FastMap<Box<[u8]>, usize>> {
     let (mut rows, mut key) = (FastMap::with_capacity_and_hasher(one.len(), Default::default()), Vec::new());
     let are_unique = one.series.iter().enumerate().all(|(row, meta)| {
         grouping.write_key(&meta.labels, &mut key);

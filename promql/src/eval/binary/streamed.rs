@@ -2,14 +2,16 @@
 //!
 //! The "one" side is evaluated first. Each block of the "many" side is then read with only the labels that the query uses, joined,
 //! aggregated and dropped. If the data could make the join fail, or has histograms, the general join starts again with the same "one" side.
+//! The left side of `and` and `unless` counts as the "many" side.
 
 use super::Operation;
-use super::lookup::{apply_to_row, partners};
-use super::matching::{result_meta, signature_bytes};
-use crate::ast::{AggregateOp, Cardinality, VectorMatching};
+use super::lookup::apply_to_row;
+use super::matching::result_meta;
+use super::side::{Side, UNDECIDED};
+use crate::ast::{AggregateOp, BinaryOp, Cardinality, VectorMatching};
+use crate::budget::Budget;
 use crate::error::EvalError;
 use crate::eval::Evaluator;
-use crate::eval::FastMap;
 use crate::eval::aggregate::Grouping;
 use crate::eval::block::{Block, SeriesMeta};
 use crate::eval::function::Function;
@@ -22,9 +24,6 @@ use crate::source::Needs;
 use model::Labels;
 use model::labels::METRIC_NAME;
 
-/// Ends the attempt. It is never reported: the general join decides whether the query fails.
-const UNDECIDED: EvalError = EvalError::AmbiguousGrouping;
-
 /// A join that is the input of an aggregation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StreamedJoin<'p> {
@@ -32,16 +31,10 @@ pub(crate) struct StreamedJoin<'p> {
     pub(crate) id: NodeId,
     operation: Operation,
     by: &'p VectorMatching,
-    many: NodeId,
-    one: NodeId,
+    pub(crate) many: NodeId,
+    pub(crate) one: NodeId,
     /// The labels by which the aggregation groups.
     grouping: &'p [String],
-}
-
-/// The series of the "one" side, and their rows by matching labels.
-struct Partners<'a> {
-    block: &'a Block,
-    rows: FastMap<Box<[u8]>, usize>,
 }
 
 impl<'p> StreamedJoin<'p> {
@@ -53,6 +46,7 @@ impl<'p> StreamedJoin<'p> {
         let operation = Operation { op: *binary, return_bool: *return_bool };
         let (many, one) = match by.cardinality {
             Cardinality::ManyToOne => (*left, *right),
+            Cardinality::ManyToMany if *binary != BinaryOp::Or => (*left, *right),
             // A filter keeps the values of the left side.
             Cardinality::OneToMany if operation.drops_name() => (*right, *left),
             _ => return None,
@@ -78,18 +72,25 @@ impl<'p> StreamedJoin<'p> {
         if evaluator.imports.contains_key(&self.id) || evaluator.selector_below(self.many).is_none() {
             return Ok(None);
         }
+        if let Node { kind: NodeKind::Known(known), grid, .. } = evaluator.node(self.one) {
+            let side = known.side(grid.steps, self.by, self.operation.op.is_set(), evaluator.budget)?;
+            return self.fold_with(evaluator, &side, add)?.ok_or(UNDECIDED).map(Some);
+        }
         let one = match evaluator.vector(self.one) {
             Ok(one) => one,
             Err(error) => {
                 // If both sides fail, Prometheus reports the error of the left one.
-                if self.by.cardinality == Cardinality::ManyToOne {
+                if self.by.cardinality != Cardinality::OneToMany {
                     self.import_many(evaluator)?;
                     evaluator.vector(self.many)?;
                 }
                 return Err(error);
             }
         };
-        let states = self.fold_with(evaluator, &one, add)?;
+        let (states, one) = match self.side(one, evaluator.budget)? {
+            Ok(side) => (self.fold_with(evaluator, &side, add)?, side.block),
+            Err(one) => (None, one),
+        };
         if states.is_none() {
             self.import_many(evaluator)?;
             evaluator.imports.insert(self.one, Import::Rows { blocks: vec![one], merge: Merge::Join });
@@ -104,15 +105,17 @@ impl<'p> StreamedJoin<'p> {
         Ok(())
     }
 
+    /// Prepares the "one" side. Returns the block again if the join cannot be streamed with it.
+    pub(crate) fn side(&self, one: Block, budget: &Budget) -> Result<Result<Side, Block>, EvalError> {
+        Side::new(one, self.by, self.operation.op.is_set(), budget)
+    }
+
     fn fold_with<S: Default + Send>(
         &self,
         evaluator: &mut Evaluator<'p>,
-        one: &Block,
+        side: &Side,
         add: impl Fn(&mut S, &Block) -> Result<(), EvalError> + Sync,
     ) -> Result<Option<Vec<S>>, EvalError> {
-        let _table = evaluator.budget.reserve(0, signature_bytes(one))?;
-        let Some(rows) = partners(one, self.matching()).filter(|_| !one.has_histograms()) else { return Ok(None) };
-        let partners = Partners { block: one, rows };
         let mut names: Vec<String> = self.label_names().chain(METADATA).map(str::to_owned).collect();
         names.sort();
         names.dedup();
@@ -121,8 +124,7 @@ impl<'p> StreamedJoin<'p> {
         let tile_bytes = std::mem::replace(&mut evaluator.tile_bytes, SMALL_TILE_BYTES);
         let states = evaluator.try_fold_input(self.many, |evaluator, state| {
             evaluator.stream(self.many, &mut |evaluator, mut block| {
-                self.join(&mut block, &partners)?;
-                add(state, &block)?;
+                self.join(&mut block, side, |results| add(state, results))?;
                 evaluator.recycle(block);
                 Ok(())
             })
@@ -131,45 +133,62 @@ impl<'p> StreamedJoin<'p> {
         states
     }
 
-    fn matching(&self) -> Grouping<'p> {
-        Grouping { names: &self.by.labels, without: false }
-    }
-
-    /// Replaces the rows of a block of the "many" side with their results.
-    fn join(&self, block: &mut Block, partners: &Partners<'_>) -> Result<(), EvalError> {
+    /// Replaces the rows of a block of the "many" side with their results, and passes all results to `add`.
+    fn join(&self, block: &mut Block, side: &Side, mut add: impl FnMut(&Block) -> Result<(), EvalError>) -> Result<(), EvalError> {
         if block.has_histograms() {
             return Err(UNDECIDED);
         }
-        let swapped = self.by.cardinality == Cardinality::OneToMany;
-        let (mut key, mut previous, mut found) = (Vec::new(), None, None);
+        let (mut key, mut previous, mut found) = (Vec::new(), None, Vec::new());
         for row in 0..block.len() {
             // Neighbours often differ only in labels that were not read.
             let labels = &block.series[row].labels;
             if previous.as_ref() != Some(labels) {
-                found = self.find(labels, partners, &mut key)?;
+                self.find(labels, side, &mut key, &mut found)?;
                 previous = Some(labels.clone());
             }
-            match &found {
-                Some((partner, result)) => {
-                    apply_to_row(self.operation, swapped, &mut block.tile.row_mut(row), partners.block.row(*partner));
-                    block.series[row] = result.clone();
-                }
-                None => block.tile.row_mut(row).valid.fill(0),
+            // A series can have one partner after another, as when a pod returns on another node.
+            for other in found.iter().skip(1) {
+                let mut copy = Block::new(block.steps());
+                copy.push(block.series[row].clone(), block.row(row));
+                self.apply(&mut copy, 0, side, Some(other));
+                add(&copy)?;
             }
+            self.apply(block, row, side, found.first());
         }
-        Ok(())
+        add(block)
     }
 
-    /// Returns the row of the partner of a series, and the labels of their result.
-    fn find(&self, labels: &Labels, partners: &Partners<'_>, key: &mut Vec<u8>) -> Result<Option<(usize, SeriesMeta)>, EvalError> {
+    /// Replaces a row with its result.
+    fn apply(&self, block: &mut Block, row: usize, side: &Side, found: Option<&(usize, SeriesMeta)>) {
+        let mut values = block.tile.row_mut(row);
+        match (self.operation.op, found.map(|(partner, result)| (side.block.row(*partner), result))) {
+            (BinaryOp::Unless, None) => {}
+            (_, None) => values.valid.fill(0),
+            (BinaryOp::Unless, Some((partner, _))) => values.valid.iter_mut().zip(partner.valid).for_each(|(own, other)| *own &= !other),
+            (BinaryOp::And, Some((partner, _))) => values.mask(partner.valid),
+            (_, Some((partner, result))) => {
+                apply_to_row(self.operation, self.by.cardinality == Cardinality::OneToMany, &mut values, partner);
+                block.series[row] = result.clone();
+            }
+        }
+    }
+
+    /// Replaces `found` with the rows of the partners of a series, and the labels of their results.
+    fn find(&self, labels: &Labels, side: &Side, key: &mut Vec<u8>, found: &mut Vec<(usize, SeriesMeta)>) -> Result<(), EvalError> {
+        let is_set = self.operation.op.is_set();
         // Two series can become equal only if they differ in a label that is overwritten or removed.
         let is_lost = |name: &str| (is_metadata(name) && name != METRIC_NAME) || self.by.include.iter().any(|other| other == name);
-        if labels.iter().any(|(name, _)| is_lost(name)) {
+        if !is_set && labels.iter().any(|(name, _)| is_lost(name)) {
             return Err(UNDECIDED);
         }
-        self.matching().write_key(labels, key);
-        let Some(&partner) = partners.rows.get(&key[..]) else { return Ok(None) };
-        Ok(Some((partner, result_meta(self.operation, self.by, false, labels, &partners.block.series[partner].labels))))
+        let result = |partner: usize| match is_set {
+            true => SeriesMeta { labels: labels.clone(), drop_name: false },
+            false => result_meta(self.operation, self.by, false, labels, &side.block.series[partner].labels),
+        };
+        Grouping { names: &self.by.labels, without: false }.write_key(labels, key);
+        found.clear();
+        found.extend(side.partners(key).map(|partner| (partner, result(partner))));
+        Ok(())
     }
 }
 

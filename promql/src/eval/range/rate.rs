@@ -142,7 +142,7 @@ fn extrapolated_from_starts(samples: Samples<'_>, windows: &Windows, function: R
             end_ms,
             first_ms: samples.times[first],
             last_ms: samples.times[last],
-            intervals: (window.len() - 1) as f64,
+            intervals: samples.count(first..last) as f64,
             started_ms: None,
         };
         edges.started_ms = samples.starts.get(first).copied().filter(|start| edges.may_start_at(*start));

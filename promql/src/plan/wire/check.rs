@@ -29,6 +29,9 @@ pub(super) fn check(fragment: &Fragment) -> Result<(), FragmentError> {
             return Err(malformed(format!("operator {number} does not fit its operands")));
         }
     }
+    if fragment.guards.iter().any(|guard| guard.select as usize >= plan.selects.len()) {
+        return Err(malformed("guard of no read"));
+    }
     if plan.depth() > DEPTH_MAX {
         return Err(malformed("operators nest too deep"));
     }
@@ -59,6 +62,7 @@ fn fits(plan: &Plan, node: &Node) -> bool {
     match &node.kind {
         NodeKind::Number(_) => is(ValueType::Scalar),
         NodeKind::String(_) => is(ValueType::String),
+        NodeKind::Known(_) => is(ValueType::Vector),
         NodeKind::Vector { select, .. } => is(ValueType::Vector) && is_select(*select),
         NodeKind::Matrix { input: RangeInput::Select(select), .. } => is(ValueType::Matrix) && is_select(*select),
         NodeKind::Matrix { input: RangeInput::Subquery(inner), .. } => {

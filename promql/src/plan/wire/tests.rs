@@ -119,7 +119,7 @@ fn long_chains_travel() {
     for operators in [500, 5_000] {
         let expr = crate::parse(&format!("m{}", " + m".repeat(operators))).unwrap();
         let plan = Plan::new(&expr, QueryParams::instant(0)).unwrap();
-        let encoded = Fragment { plan: Arc::new(plan), exports: Vec::new(), label: None }.encode();
+        let encoded = Fragment { plan: Arc::new(plan), exports: Vec::new(), label: None, guards: Vec::new() }.encode();
         assert!(Fragment::decode(&encoded).is_ok(), "{operators}");
     }
 }

@@ -70,7 +70,7 @@ pub(super) fn assert_thinned(view: &ReadView, range: TimeRange, windows: &[Windo
             whole.push(seen(series));
             ControlFlow::Continue(())
         });
-        let thinned_read = view.select_thinned(&[], range, &thinning, &|_| true, |series| {
+        let thinned_read = view.select_thinned(&[], range, &thinning, |series| {
             missing += series.sample_count() - series.timestamps.len() - series.histograms.len();
             thinned.push(seen(series));
             ControlFlow::Continue(())
@@ -176,7 +176,7 @@ fn samples_between_short_windows_are_left_out_and_no_stale_marker_stands_for_the
         assert_eq!(assert_thinned(&view, TimeRange::ALL, &[hourly]), missing(20));
         assert_eq!(assert_thinned(&view, TimeRange::ALL, &[overlapping, hourly]), missing(22));
         let thinning = Thinning { gist: Gist::default(), windows: vec![hourly] };
-        let read = view.select_thinned(&[], TimeRange::ALL, &thinning, &|_| true, |series| {
+        let read = view.select_thinned(&[], TimeRange::ALL, &thinning, |series| {
             assert!(series.values.iter().zip(series.places.windows(2)).all(|(value, pair)| !value.is_nan() || pair[1] == pair[0] + 1));
             ControlFlow::Continue(())
         });

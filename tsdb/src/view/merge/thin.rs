@@ -11,7 +11,7 @@ use crate::head::HeadChunk;
 use crate::state::Deleted;
 use crate::store::StoredPage;
 use crate::view::{Gathered, ReadError, TimeRange};
-use model::{Labels, Thinning, Timestamp};
+use model::{Thinning, Timestamp};
 use std::ops::Range;
 
 /// The first and the last time of a page or a chunk, and which page it is.
@@ -21,12 +21,12 @@ pub(super) type Span = (Timestamp, Timestamp, Option<usize>);
 const KEPT_MAX: usize = 4;
 
 impl StoredPages {
-    /// Begins with another batch of series; `may_thin` tells by their labels of which a few samples are enough.
-    pub(in crate::view) fn begin(&mut self, batch: &[Gathered], may_thin: impl Fn(&Labels) -> bool) {
+    /// Begins with another batch of series.
+    pub(in crate::view) fn begin(&mut self, batch: &[Gathered]) {
         self.clear();
         self.thinned.clear();
         if self.thinning.is_some() {
-            let thinned = batch.iter().filter(|series| series.is_plain() && may_thin(&series.labels));
+            let thinned = batch.iter().filter(|series| series.is_plain());
             self.thinned.extend(thinned.map(|series| series.sid));
         }
     }
@@ -255,7 +255,7 @@ impl Gathered {
 mod tests {
     use super::*;
     use crate::chunk::{PageCoder, PageValues};
-    use model::{Gist, SeriesId, WindowRow};
+    use model::{Gist, Labels, SeriesId, WindowRow};
 
     const COUNT: i32 = 960;
     const LAST_MS: Timestamp = 959 * 15_000;
@@ -286,27 +286,26 @@ mod tests {
     }
 
     /// For the first two series and one window that ends at `end_ms`.
-    fn begun(end_ms: Timestamp, may_leave: bool, may_thin: bool) -> StoredPages {
+    fn begun(end_ms: Timestamp, may_leave: bool) -> StoredPages {
         let window = WindowRow { first_end_ms: end_ms, step_ms: 0, steps: 1, range_ms: 2 * LAST_MS };
         let thinning = Thinning { gist: Gist::default(), windows: vec![window] };
         let mut stored = StoredPages::new(Some(&thinning), TimeRange::ALL, may_leave);
-        stored.begin(&[1, 2].map(|sid| Gathered::new(sid, 0, Labels::empty(), None)), |_| may_thin);
+        stored.begin(&[1, 2].map(|sid| Gathered::new(sid, 0, Labels::empty(), None)));
         stored
     }
 
     #[test]
     fn values_of_final_pages_are_copied_only_if_something_speaks_for_decoding_them() {
         let coded = coded();
-        let copied = |end_ms: Timestamp, may_leave: bool, may_thin: bool| {
-            let mut stored = begun(end_ms, may_leave, may_thin);
+        let copied = |end_ms: Timestamp, may_leave: bool| {
+            let mut stored = begun(end_ms, may_leave);
             stored.push(&page(&coded, 1, 1, true));
             stored.push(&page(&coded, 2, 1, false));
             (stored.bytes.len() - coded.0.len()) / coded.1.len()
         };
-        assert_eq!(copied(LAST_MS, true, true), 1, "only that of the day that goes on");
-        assert_eq!(copied(LAST_MS - 1, true, true), 2, "an edge parts them");
-        assert_eq!(copied(LAST_MS, false, true), 2, "something is deleted");
-        assert_eq!(copied(LAST_MS, true, false), 2, "every sample is wanted");
+        assert_eq!(copied(LAST_MS, true), 1, "only that of the day that goes on");
+        assert_eq!(copied(LAST_MS - 1, true), 2, "an edge parts them");
+        assert_eq!(copied(LAST_MS, false), 2, "something is deleted");
     }
 
     #[test]
@@ -314,7 +313,7 @@ mod tests {
         let coded = coded();
         let [first, second] = [1, 2].map(|log_index| page(&coded, 1, log_index, true));
         let complete = |again: &[StoredPage<'_>]| {
-            let mut stored = begun(LAST_MS, true, true);
+            let mut stored = begun(LAST_MS, true);
             [first, second].iter().for_each(|page| stored.push(page));
             assert!(stored.pages.iter().all(|page| page.left.is_some()));
             let read = |take: &mut dyn FnMut(StoredPage<'_>)| {

@@ -43,7 +43,7 @@ pub(super) fn to_json(node: &ApiHandle, plan: &ExplainedNode, answer: &Answer) -
 }
 
 fn tree(node: &ExplainedNode) -> Value {
-    let ExplainedNode { operator, text, site, merge, reads, start_ms, step_ms, steps, inputs } = node;
+    let ExplainedNode { operator, text, site, merge, join, reads, start_ms, step_ms, steps, inputs } = node;
     let mut value = json!({
         "operator": operator,
         "text": text,
@@ -55,6 +55,9 @@ fn tree(node: &ExplainedNode) -> Value {
     });
     if let Some(merge) = merge {
         value["merges"] = json!(merge);
+    }
+    if let Some(join) = join {
+        value["join"] = json!(join);
     }
     if let Some(reads) = reads {
         value["reads"] = json!({"matchers": reads.matchers, "after": reads.after_ms, "to": reads.to_ms});

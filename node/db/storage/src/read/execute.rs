@@ -9,7 +9,7 @@ use crate::cold::read::{ColdRead, Needs, Request};
 use crate::shard::LocalShard;
 use base::task;
 use db_client::query::Barriers;
-use promql::{Budget, EvalError, Fragment, Frame, Residence};
+use promql::{Budget, EvalError, Fragment, Frame, Pass, Residence};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -27,6 +27,8 @@ pub struct ExecuteSpec {
     pub fragment: Arc<Fragment>,
     /// Where series lie, if the shard map changed within the time that is looked at.
     pub residence: Option<Arc<Residence>>,
+    /// The moved series that are asked for.
+    pub pass: Option<Pass>,
     /// Newest revision of the shard map that the asker knows.
     pub known_revision: u64,
     /// The read barriers of earlier queries, if they are recent enough for this one.
@@ -156,7 +158,7 @@ impl Execution {
         };
         // That nobody takes the frames any more is all that can go wrong here.
         let _ = match &spec.residence {
-            Some(residence) => spec.fragment.execute_resident(&storage, residence, budget, &mut send),
+            Some(residence) => spec.fragment.execute_resident(&storage, residence, spec.pass, budget, &mut send),
             None => spec.fragment.execute(&storage, budget, &mut send),
         };
     }

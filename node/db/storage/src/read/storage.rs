@@ -7,7 +7,9 @@ use super::fragment_service::{ReadError, histogram_sample, storage_error};
 use crate::shard::scrubber::Suspicion;
 use model::{MatchOp, Matcher};
 use parking_lot::Mutex;
-use promql::source::{HistogramSample, Needs, RawSeries, Select, SeriesSet, SeriesSource, SeriesView, SourceError, Split, Thin, Visitor};
+use promql::source::{
+    HistogramSample, Needs, RawSeries, Select, SeriesSet, SeriesSource, SeriesView, SourceError, Split, Thin, Visitor, Wanted,
+};
 use promql::{Budget, EvalError, TYPE_AND_UNIT};
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
@@ -107,7 +109,8 @@ fn detail<'a>(select: &Select, thin: Option<Thin<'a>>, needs: &'a Needs) -> Deta
     Detail {
         newest_only: select.newest_only && thin.is_none(),
         counts_only: needs.counts_only,
-        thinning: thin.map(|Thin { thinning, may_thin }| (thinning, may_thin)),
+        thinning: thin,
+        is_wanted: None,
         label_names: needs.label_names.as_deref(),
     }
 }
@@ -151,6 +154,16 @@ impl SeriesSource for ShardSeries<'_> {
             series: selection.series(),
             visit: Box::new(move |positions, thin, needs, visit| {
                 self.visit_part(&selection, positions, detail(select, thin, needs), visit)
+            }),
+        }))
+    }
+
+    fn split_wanted<'s>(&'s self, select: &'s Select, is_wanted: Wanted<'s>) -> Result<Option<Split<'s>>, SourceError> {
+        let selection = self.selection(select)?;
+        Ok(Some(Split {
+            series: selection.series(),
+            visit: Box::new(move |positions, thin, needs, visit| {
+                self.visit_part(&selection, positions, Detail { is_wanted: Some(&*is_wanted), ..detail(select, thin, needs) }, visit)
             }),
         }))
     }

@@ -20,7 +20,7 @@ impl RangeCall<'_> {
         let is_first = times.first().is_none_or(|time| first.timestamp_ms < *time);
         let is_last = times.last().is_none_or(|time| last.timestamp_ms > *time);
         match self.function {
-            F::Count => row.set(step, (times.len() + histograms.len()) as f64),
+            F::Count => row.set(step, (samples.count(window.floats.clone()) + histograms.len()) as f64),
             F::Present => row.set(step, 1.0),
             F::First if is_first => set(row, step, Arc::clone(&first.histogram)),
             F::Last if is_last => set(row, step, Arc::clone(&last.histogram)),
