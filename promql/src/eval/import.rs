@@ -87,6 +87,8 @@ fn stream_rows<'p>(
     if labels().zip(labels().skip(1)).all(|(a, b)| a < b || (a == b && merge == Merge::Append)) {
         return blocks.into_iter().try_for_each(|block| sink(evaluator, block));
     }
+    // The samples count toward the limit only in their sorted copy, so that several shards need no more than one.
+    let blocks = blocks.into_iter().map(|block| block.hold(evaluator.budget)).collect::<Result<Vec<_>, _>>()?;
     let mut rows: Vec<Imported<'_>> = Vec::new();
     for block in &blocks {
         rows.extend((0..block.len()).map(|i| Imported { meta: &block.series[i], row: block.row(i) }));

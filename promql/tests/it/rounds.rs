@@ -141,7 +141,7 @@ fn c15_a_large_join_answers_on_many_shards_within_the_limits_of_one() {
     let (series, params) = (site(200, 100), QueryParams::range(0, 15 * MINUTE_MS, MINUTE_MS));
     let (whole, shards) = (MemorySource::new(series.clone()), placed(&series, 8, 7));
     for text in [JOIN, "sum(m and on (pod) info{team=\"y\"})", "count(m unless on (pod) info{team=\"y\"})"] {
-        let (general, small) = (distributed(text, params), Budget::new(20_000, 1 << 20));
+        let (general, small) = (distributed(text, params), Budget::new(3_500, 1 << 20));
         let one = fingerprint(general.for_one_shard().unwrap().evaluate(text, &[&whole], &small));
         assert_eq!(one, fingerprint(general.evaluate(text, &[&whole], &Budget::default())));
         assert!(general.evaluate(text, &[&whole], &small).is_err(), "the rows of {text} do not fit");
