@@ -2,13 +2,16 @@
 
 use crate::keys::Family;
 use rocksdb::{
-    BlockBasedOptions, Cache, ChecksumType, ColumnFamilyDescriptor, DBCompressionType, LogLevel, Options, WriteBufferManager, WriteOptions,
+    BlockBasedIndexType, BlockBasedOptions, Cache, ChecksumType, ColumnFamilyDescriptor, DBCompressionType, LogLevel, LruCacheOptions,
+    Options, WriteBufferManager, WriteOptions,
 };
 use std::sync::LazyLock;
 
 const MEMTABLE_BYTES_MIN: usize = 1 << 20;
 const MEMTABLE_BYTES_MAX: usize = 16 << 20;
 const CACHE_BYTES_MIN: usize = 4 << 20;
+/// The cache is divided into up to 64 parts of at least this size, because it never keeps a block that exceeds a part.
+const CACHE_PART_BYTES_MIN: usize = 16 << 20;
 const FILE_BYTES: u64 = 256 << 20;
 /// Input of one compaction job. It bounds the free space that a compaction needs.
 pub(super) const COMPACTION_BYTES: u64 = 2 * FILE_BYTES;
@@ -27,7 +30,10 @@ impl FamilyOptions {
     /// Half of `memory_bytes` caches blocks, a quarter bounds all memtables together; a sixteenth each caches matchers, labels and slices;
     /// the rest is left for indexes and scans. Families with a damaged file are not compacted.
     pub(super) fn new(memory_bytes: usize, is_damaged: impl Fn(Family) -> bool) -> Self {
-        let cache = Cache::new_lru_cache((memory_bytes / 2).max(CACHE_BYTES_MIN));
+        let (mut cache_options, cache_bytes) = (LruCacheOptions::default(), (memory_bytes / 2).max(CACHE_BYTES_MIN));
+        cache_options.set_capacity(cache_bytes);
+        cache_options.set_num_shard_bits((cache_bytes / CACHE_PART_BYTES_MIN).clamp(1, 64).ilog2().cast_signed());
+        let cache = Cache::new_lru_cache_opts(&cache_options);
         let memtable = (memory_bytes / 32).clamp(MEMTABLE_BYTES_MIN, MEMTABLE_BYTES_MAX);
         let memtable_bytes_max = (memory_bytes / 4).max(4 * MEMTABLE_BYTES_MIN);
         let options_of = |family| {
@@ -79,7 +85,12 @@ fn family_options(family: Family, cache: &Cache, memtable: usize) -> Options {
         Family::Chunk | Family::Index | Family::Head => table.set_block_size(32 << 10),
         Family::Series => table.set_block_size(16 << 10),
         // Returning series are rare: most lookups are for new ones and must not touch the disk.
-        Family::Fpr => table.set_ribbon_filter(10.0),
+        Family::Fpr => {
+            table.set_ribbon_filter(10.0);
+            // The whole filter of a file takes a byte for each series, and would be read again for each lookup once it exceeds the cache.
+            table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+            table.set_partition_filters(true);
+        }
         Family::Meta => {}
     }
     let mut options = Options::default();
@@ -127,4 +138,30 @@ pub(super) fn synced() -> WriteOptions {
     let mut options = WriteOptions::default();
     options.set_sync(true);
     options
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+
+    #[test]
+    fn a_lookup_of_a_new_series_reads_little_even_if_the_filter_exceeds_the_cache() {
+        let (dir, cache) = (tempfile::tempdir().unwrap(), Cache::new_lru_cache(16 << 10));
+        let mut options = family_options(Family::Fpr, &cache, MEMTABLE_BYTES_MAX);
+        options.create_if_missing(true);
+        let db = rocksdb::DB::open(&options, dir.path()).unwrap();
+        let mut batch = rocksdb::WriteBatch::default();
+        (0..100_000_u32).for_each(|number| batch.put((2 * number).to_be_bytes(), []));
+        db.write(batch).unwrap();
+        db.compact_range(None::<[u8; 0]>, None::<[u8; 0]>);
+        // Files of level 0 have their filters pinned.
+        drop(db);
+        let db = rocksdb::DB::open(&options, dir.path()).unwrap();
+        set_perf_stats(PerfStatsLevel::EnableCount);
+        let mut reads = PerfContext::default();
+        reads.reset();
+        assert!((0..100_u32).all(|number| db.get((2_000 * number + 1).to_be_bytes()).unwrap().is_none()));
+        assert!(reads.metric(PerfMetric::BlockReadByte) < 100 * (16 << 10), "{}", reads.metric(PerfMetric::BlockReadByte));
+    }
 }
