@@ -180,7 +180,7 @@ def measure_queries(name: str, server: Server, args: argparse.Namespace, directo
     # Flotilla follows its files.
     for pid in [] if is_flotilla else server.pids():
         os.kill(pid, signal.SIGHUP)
-    time.sleep(3 * args.interval)
+    time.sleep(args.interval + DISCOVERY_S)
     window = range(now - args.seconds, now, args.interval)
     return time_queries(server, base_urls(server)[0], queries, window, can_explain=is_flotilla)
 
