@@ -11,7 +11,6 @@ mod tests;
 pub(crate) use reports::{Reports, accept, follower_rooms, is_resharding, moving};
 
 use crate::LimitsHandle;
-use base::memory::Class;
 use futures::future::BoxFuture;
 use meta::state::MetaState;
 use pool::{Marks, Pool, Usage, total};
@@ -117,7 +116,7 @@ fn measure(
         let is_settled = !replicas.iter().any(|(local, _)| replaying.contains(&local.id));
         usages.push(marks.usage(id, *memory, is_settled.then_some(replicas.len())));
     }
-    let common = Pool::new(node.cluster().memory().limit(Class::Series), &usages);
+    let common = Pool::new(storage::charges::series_pool_bytes(node.storage()), &usages);
     let mut ratios = BTreeMap::new();
     for (at, (id, replicas)) in by_workspace.into_iter().enumerate() {
         let usage = Usage { memory: most[at], ..usages[at] };

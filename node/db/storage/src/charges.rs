@@ -3,6 +3,10 @@
 use crate::StorageHandle;
 use base::memory::{Charge, Class, NodeMemory};
 use base::metrics::{set_memory_share, set_memory_used};
+use tsdb::Shard;
+
+/// Series borrow as if their labels took at least this much. At midnight, each needs about as much again until the next checkpoint.
+const LABEL_BYTES_MIN: u64 = 200;
 
 /// What the replicas hold.
 #[derive(Debug)]
@@ -21,6 +25,14 @@ impl StorageCharges {
     }
 }
 
+/// Returns the size of the pool `heads`.
+#[must_use]
+pub fn series_pool_bytes(node: &StorageHandle) -> u64 {
+    let shortfall = |shard: &Shard| (shard.series_in_head() * LABEL_BYTES_MIN).saturating_sub(shard.series_memory().label_bytes);
+    let kept_bytes: u64 = node.shards().all().iter().map(|local| shortfall(&local.shard)).sum();
+    node.cluster().memory().limit(Class::Series).saturating_sub(kept_bytes).max(node.cluster().shares().heads)
+}
+
 /// Measures the replicas, makes reads yield to them, and shows the ledger as metrics.
 pub fn update(node: &StorageHandle) {
     let (mut series_bytes, mut head_bytes, mut exemplar_bytes) = (0, 0, 0);
@@ -37,7 +49,7 @@ pub fn update(node: &StorageHandle) {
     node.query_memory().follow_node();
     let memory = node.cluster().memory();
     memory.publish();
-    set_memory_share("heads", memory.limit(Class::Series));
+    set_memory_share("heads", series_pool_bytes(node));
     set_memory_used("heads", head_bytes);
     set_memory_share("scrape_series", memory.limit(Class::ScrapedSeries));
     set_memory_used("scrape_series", memory.held(Class::ScrapedSeries));

@@ -32,3 +32,18 @@ fn c9_steady_churn_near_the_limit_is_never_refused() {
         }
     });
 }
+
+#[test]
+fn c9_the_series_of_a_late_sender_stay_in_a_nearly_full_head() {
+    scenario::run(async |cluster| {
+        let node = start_one(cluster, &[SMALL]).await;
+        for scrape in 0..8 {
+            for number in 0..330 {
+                let response = write(node, "default", &pod(number, cluster.now_ms() - 600_000)).await;
+                assert_eq!(response.status, 204, "scrape {scrape} of pod {number}: {}", response.text);
+            }
+            cluster.sleep(SCRAPE_INTERVAL).await;
+            wait_pool_ratio(node, 0.7..0.9).await;
+        }
+    });
+}

@@ -6,7 +6,7 @@
 use super::LocalShard;
 use super::keeper::checkpoint;
 use crate::StorageHandle;
-use base::memory::Class;
+use crate::charges::series_pool_bytes;
 use base::task;
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(super) struct HeadKeeper {
 impl HeadKeeper {
     /// Frees what can be freed. If the heads still take more than is set aside for them, new series wait.
     pub(super) async fn keep_within(&mut self, node: &StorageHandle) {
-        let pool_bytes = node.cluster().memory().limit(Class::Series);
+        let pool_bytes = series_pool_bytes(node);
         let mut shards = node.shards().all();
         // Also those that are being rewritten: rewrites may follow one another for long, and the head would grow all the while.
         shards.retain(|local| node.keys().seal.serves_workspace(&local.workspace));

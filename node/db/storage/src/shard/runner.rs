@@ -279,6 +279,7 @@ impl Runner {
                 reply.send(Outcome::Unavailable("the elected HA replica has not returned from an outage yet".to_owned()));
                 continue;
             }
+            self.eviction.note_write(&part.rows, now_ms);
             let is_rule_output = part.is_rule_output;
             let options = tsdb::resolve::PartOptions { continuing, is_backlog: part.is_backlog, counts_pairs_once };
             let added = builder.add_part_with(&self.local.shard, input, &options, |new, rows| {

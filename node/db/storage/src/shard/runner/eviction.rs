@@ -9,7 +9,9 @@ use bytes::Bytes;
 use meta::state::WorkspaceRecord;
 use model::Timestamp;
 use relabel::RelabelRule;
+use std::collections::BTreeMap;
 use tsdb::entry;
+use tsdb::rows::Rows;
 
 /// Time after a change of rules until all routers apply them.
 const PROPAGATION_MS: i64 = 10_000;
@@ -27,6 +29,50 @@ const FULL_LINGER_MS: i64 = 60_000;
 const MOVED_INTERVAL_MS: i64 = 1_000;
 /// Later, that time is one in this many of the age of the generation.
 const MOVED_BACKOFF: i64 = 8;
+/// Senders with less than one in this many of the written bytes do not delay an eviction by being late.
+const LATE_FRACTION: usize = 16;
+/// The delays of senders are counted in steps of this size.
+const LAG_STEP_MS: i64 = 15_000;
+/// A longer delay counts as this, which bounds the number of steps.
+const LAG_MS_MAX: i64 = 86_400_000;
+
+/// How late the samples of recent writes were. The series of a sender that lags are not idle.
+#[derive(Debug, Default)]
+struct Lag {
+    /// The number of the current period of [`IDLE_MS`].
+    period: i64,
+    /// The written bytes by their delay, of the current period and the one before it.
+    bytes: [BTreeMap<i64, usize>; 2],
+}
+
+impl Lag {
+    fn turn(&mut self, now_ms: Timestamp) {
+        let periods = (now_ms / IDLE_MS).abs_diff(std::mem::replace(&mut self.period, now_ms / IDLE_MS));
+        for _ in 0..periods.min(2) {
+            self.bytes[1] = std::mem::take(&mut self.bytes[0]);
+        }
+    }
+
+    fn note(&mut self, sample_ms: Timestamp, bytes: usize, now_ms: Timestamp) {
+        self.turn(now_ms);
+        let lag_ms = now_ms.saturating_sub(sample_ms).clamp(0, LAG_MS_MAX);
+        *self.bytes[0].entry(lag_ms / LAG_STEP_MS * LAG_STEP_MS).or_default() += bytes;
+    }
+
+    /// Returns the delay that all but a few of the writes stayed within.
+    fn milliseconds(&mut self, now_ms: Timestamp) -> i64 {
+        self.turn(now_ms);
+        let of_period = |bytes: &BTreeMap<i64, usize>| {
+            let (few, mut later) = (bytes.values().sum::<usize>() / LATE_FRACTION, 0);
+            let found = bytes.iter().rev().find(|(_, bytes)| {
+                later += **bytes;
+                later > few
+            });
+            found.map_or(0, |(lag_ms, _)| *lag_ms)
+        };
+        of_period(&self.bytes[0]).max(of_period(&self.bytes[1]))
+    }
+}
 
 /// The leader's state. A new leader misses an earlier change of rules, but not that the shard is full or that series have moved.
 #[derive(Debug, Default)]
@@ -40,9 +86,17 @@ pub(super) struct EarlyEviction {
     full_schedule: Option<(Timestamp, Timestamp)>,
     /// The time of the last entry for moved series.
     moved_ms: Timestamp,
+    lag: Lag,
 }
 
 impl EarlyEviction {
+    /// Notes the rows of a write. The first sample stands for all.
+    pub(super) fn note_write(&mut self, rows: &[u8], now_ms: Timestamp) {
+        if let Some(sample) = Rows::new(rows).next().and_then(|row| row.ok()?.samples().next()) {
+            self.lag.note(sample.timestamp_ms, rows.len(), now_ms);
+        }
+    }
+
     /// Returns the entry that is due, if any.
     pub(super) fn due(&mut self, local: &LocalShard, workspace: &WorkspaceRecord, now_ms: Timestamp) -> Option<Bytes> {
         let is_tight = local.allowance.is_tight();
@@ -55,7 +109,8 @@ impl EarlyEviction {
         }
         let is_full = local.allowance.wants_eviction() && local.shard.series_in_head() > 0;
         let after_change = self.after_change(&workspace.service.ingest.write_relabel_configs, is_tight, now_ms);
-        self.when_full(is_full, now_ms).or(after_change).map(|before_ms| entry::evict_before(now_ms, before_ms))
+        let before_ms = self.when_full(is_full, now_ms).or(after_change)?;
+        Some(entry::evict_before(now_ms, before_ms - self.lag.milliseconds(now_ms)))
     }
 
     /// Whether an entry is due for the series that moved at `from_ms`.
@@ -102,6 +157,17 @@ mod tests {
         let is_full = |second| (0..20).contains(&second) || (100..=140).contains(&second);
         let due: Vec<_> = (0..400).filter(|second| eviction.when_full(is_full(*second), second * 1000).is_some()).collect();
         assert_eq!(due, [130, 140, 150, 160, 170, 180, 190, 200]);
+    }
+
+    #[test]
+    fn late_senders_delay_an_eviction_only_while_they_write_much() {
+        let mut lag = Lag::default();
+        let mut write = |second: i64, late_bytes| {
+            lag.note(second * 1000, 100, second * 1000);
+            lag.note((second - 600) * 1000, late_bytes, second * 1000);
+            lag.milliseconds(second * 1000)
+        };
+        assert_eq!([write(0, 6), write(1, 20), write(200, 0), write(240, 0)], [0, 600_000, 600_000, 0]);
     }
 
     #[test]
