@@ -60,7 +60,7 @@ pub(crate) fn side_bytes(block: &Block) -> u64 {
 pub(crate) fn decode_side(pieces: &[Vec<u8>], steps: usize, budget: &Budget) -> Result<Block, DecodeError> {
     let mut all = Block::new(steps);
     for piece in pieces {
-        all.append(decode(&mut Reader::new(piece), steps, budget)?.account(budget)?);
+        all.append(decode(&mut Reader::new(piece), steps, budget)?.hold(budget)?);
     }
     Ok(all)
 }

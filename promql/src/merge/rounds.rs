@@ -196,6 +196,8 @@ impl Rounds {
             Err(error) if error.is_interruption() => return Err(error),
             Err(_) => return Ok(plan),
         };
+        // Its samples do not count beside those of the result, as they would not on one shard.
+        let block = block.hold(&self.budget)?;
         let side = StreamedJoin::below(&plan, plan.node(aggregation)).map(|join| join.side(block, &self.budget)).transpose()?;
         if let Some(Ok(side)) = side {
             let known = if self.is_worth_sending(&plan, &side, series) { Known::Sent } else { Known::Kept };
