@@ -43,7 +43,7 @@ pub fn describe() {
     api::replacement::gauges::describe();
     describe_gauge!(
         MEMORY_LIMIT,
-        "The memory of the machine, or the limit of the container if that is lower, at the start of the process."
+        "The memory of the machine, or the limit of the container or of `ulimit -m` if that is lower, at the start of the process."
     );
     describe_gauge!(BUILD_INFO, "Always 1. The labels give the version of this binary.");
 }

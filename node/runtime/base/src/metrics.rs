@@ -23,7 +23,7 @@ const TLS_EXPIRY: &str = "flotilla_tls_certificate_expiry_timestamp_seconds";
 pub fn describe() {
     describe_gauge!(MEMORY_SHARE, "Size of each memory pool, by `share`.");
     describe_gauge!(MEMORY_USED, "Bytes in use in each memory pool, by `share`.");
-    describe_gauge!(MEMORY_CHARGED, "Bytes that each `class` holds of the memory of this node.");
+    describe_gauge!(MEMORY_CHARGED, "Bytes that each `class` holds of the memory of this node. The `buffers` always count as full.");
     describe_gauge!(OPEN_CONNECTIONS, "Open incoming connections, by listener (`web` or `rpc`).");
     describe_gauge!(
         CONNECTIONS_LIMIT,

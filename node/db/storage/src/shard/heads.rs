@@ -60,14 +60,9 @@ async fn flush_fullest(shards: &[Arc<LocalShard>], pool_bytes: u64) {
     }
 }
 
-/// Whether open chunks take half of the pool, and will soon cause refusals of new series.
+/// Whether open chunks take half of the pool. A little more would cause refusals of new series.
 fn has_long_chunks(node: &StorageHandle, pool_bytes: u64) -> bool {
-    let (mut sample_bytes, mut bytes) = (0, 0);
-    for memory in node.shards().all().iter().map(|local| local.shard.series_memory()) {
-        sample_bytes += memory.sample_bytes;
-        bytes += memory.bytes();
-    }
-    sample_bytes > pool_bytes / 2 && bytes > pool_bytes / 4 * 3
+    node.shards().all().iter().map(|local| local.shard.series_memory().sample_bytes).sum::<u64>() > pool_bytes / 2
 }
 
 /// Seals and flushes long chunks, beginning with the shard that has most. Returns whether that freed enough to go on at once.

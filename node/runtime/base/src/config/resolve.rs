@@ -354,6 +354,12 @@ fn check_fit(reader: &mut Reader<'_>, config: &Config) {
             reader.layers.problem(origin, Fact::LongerThanRetention { key: setting.key });
         }
     }
+    let (budget_mib, limit_mib) =
+        (config.storage.memory_bytes.saturating_add(config.query.memory_bytes) >> 20, config.memory.limit_bytes >> 20);
+    if budget_mib > limit_mib {
+        let warning = format!("--storage.memory and --query.memory add up to {budget_mib} MiB, but the node has only {limit_mib} MiB");
+        reader.layers.warnings.push(warning);
+    }
     let (web, rpc) = (&config.web.listen_address, &config.rpc.listen_address);
     if web == rpc && web.port() != 0 {
         let origin = reader.origin(&s::WEB_LISTEN_ADDRESS).max(reader.origin(&s::RPC_LISTEN_ADDRESS));

@@ -569,6 +569,13 @@ fn tls_needs_its_files_and_clients_can_only_be_made_to_show_certificates_where_a
 }
 
 #[test]
+fn budgets_that_exceed_the_memory_cause_a_warning() {
+    let warnings = |flag| Given { yaml: "", env: &[], flags: &[flag] }.resolve().unwrap().1.warnings.join("");
+    assert_eq!(warnings("--query.memory=6GiB"), "");
+    assert_eq!(warnings("--query.memory=7GiB"), "--storage.memory and --query.memory add up to 9216 MiB, but the node has only 8192 MiB");
+}
+
+#[test]
 fn check_tells_what_each_setting_came_to_and_why() {
     let given = Given { yaml: "log: {level: warn}", env: &[("FLOTILLA_LOG__FORMAT", "json")], flags: &["--zone=z"] };
     let text = given.resolve().unwrap().1.to_string();
