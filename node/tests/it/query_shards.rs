@@ -35,7 +35,9 @@ fn data(change_ms: i64) -> Vec<TimeSeries> {
 #[ignore = "slow"]
 async fn c15_large_joins_and_moved_series_answer_within_the_memory_of_one_shard() {
     let dir = tempfile::tempdir().unwrap();
-    let up = Up::ready(4, &dir, &["--query.memory=8MiB", "--query.cache=0", "--cluster.scale-lead=2s", "--self-metrics.interval=0"]);
+    let flags =
+        ["--query.memory=8MiB", "--query.cache=0", "--cluster.initial-shards=1", "--cluster.scale-lead=2s", "--self-metrics.interval=0"];
+    let up = Up::ready(4, &dir, &flags);
     let caller = Caller::new(&up);
     wait_level(&caller);
     let one_shard = caller.create_workspace().await;
