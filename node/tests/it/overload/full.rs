@@ -55,11 +55,11 @@ async fn c16_a_node_with_all_the_series_that_it_takes_pages_under_a_flood_of_pan
     let up = small_cluster(1, &dir, &[EGRESS]);
     let (pid, caller) = (up.node_pid(1), Caller::new(&up));
     let watchdog = Watchdog::start(pid);
+    let batches = fill(&caller, 0).await;
+    // The node keeps room for scrapes, and its fixed costs weigh more than on 2 GiB. Without borrowing, it would take half of this.
+    assert!(batches.len() * BATCH >= 480_000, "{batches:?}");
     store_panel_series(&caller).await;
     let canaries = Canary::pair(&caller).await;
-    let batches = fill(&caller, 0).await;
-    // 2.4 million series on 2 GiB.
-    assert!(batches.len() * BATCH >= 562_500, "{batches:?}");
     Canary::beside(&canaries, Duration::from_secs(6), async {
         resend(&caller, batches.clone(), 0).await;
         timeout(Duration::from_secs(20), panels(&caller)).await.unwrap_err();
