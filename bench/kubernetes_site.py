@@ -95,6 +95,8 @@ def check_targets(server: Server, live: RunningSite, window: range) -> Figures:
     wrong = sorted({target for target, _ in expected.items() ^ found.items()})
     for target in wrong[:5]:
         print(f"target {target}: up is {found.get(target)} instead of {expected.get(target)}", file=sys.stderr)
+        for row in query(server, f'up{{instance="{target[0]}"}}[10m]', now):
+            print(f"  {row['metric']} was scraped {[round(now - float(at)) for at, _ in row['values']]} s ago", file=sys.stderr)
     histories = query(server, f"{STABLE_TARGETS}[{len(window)}s]", window.stop)
     scrapes = ([float(at) for at, up in row["values"] if up == "1"] for row in histories)
     native = {pod.name for pod in site.all_pods() if pod.workload.monitor and has_native_histograms(pod.workload) and not pod.has_crashed}
@@ -104,7 +106,7 @@ def check_targets(server: Server, live: RunningSite, window: range) -> Figures:
         "Targets down": len(found) - sum(found.values()),
         "Wrong targets": len(wrong) + len(rows) - len(found),
         "Missed scrapes": sum(missed_slots(times, window.start, window.stop, site.settings.interval_s) for times in scrapes),
-        "Missed native histograms": len(native - {row["metric"]["pod"] for row in stored}),
+        "Missed native histograms": len(native - {row["metric"].get("pod") for row in stored}),
     }
 
 
