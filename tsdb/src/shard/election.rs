@@ -81,14 +81,13 @@ impl Shard {
     }
 }
 
-/// Returns the oldest sample of a part with which the elected replica skips time, as after a restart during an outage. The backlog of
-/// any standby may fill that time.
+/// Returns the oldest sample of a part that begins a cluster, or with which the elected replica skips time, as after a restart during an
+/// outage. The backlog of any standby may fill the time before it.
 fn resumption(state: &Replicated, cluster: &str, part: &EntryPart<'_>) -> Result<Option<Timestamp>, Corruption> {
     let skipped_from_ms = match state.elections.times(cluster) {
         _ if state.rules_version < RulesVersion::V7 => None,
         Some(times) => times.progress_ms.max(times.began_ms).map(|ms| ms.saturating_add(SKIPPED_MS_MIN.max(2 * times.timeout_ms))),
-        // So far, the cluster has only sent samples from before the late window.
-        None => state.import_elections.has(HaReplica::cluster_id(cluster, state.map.placement_key)).then_some(Timestamp::MIN),
+        None => Some(Timestamp::MIN),
     };
     let Some(skipped_from_ms) = skipped_from_ms.filter(|from_ms| *from_ms < state.time_ms) else { return Ok(None) };
     let mut oldest_ms = Timestamp::MAX;
@@ -98,10 +97,12 @@ fn resumption(state: &Replicated, cluster: &str, part: &EntryPart<'_>) -> Result
 
 /// Whether a standby belongs to another shard of the Prometheus Operator than the elected replica, and has no gap of that one to fill.
 pub(super) fn has_other_targets(state: &Replicated, Twin { cluster, replica }: Twin<'_>) -> bool {
+    let has_failed_over = || state.elections.times(cluster).is_some_and(|times| times.failover_ms.is_some());
+    let has_gap = || state.handovers.deposing(cluster, HaReplica::id(replica, state.map.placement_key))[0].is_some();
     state.rules_version >= RulesVersion::V7
         && state.kept.is_enabled()
         && state.elections.elected_replica(cluster).is_some_and(|elected| operator_shard(elected) != operator_shard(replica))
-        && state.handovers.deposing(cluster, HaReplica::id(replica, state.map.placement_key))[0].is_none()
+        && !(has_failed_over() && has_gap())
 }
 
 /// Each cluster has series of its own, so the memory for series bounds their number. Senders that store nothing get no further room.

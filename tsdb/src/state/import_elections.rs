@@ -35,11 +35,6 @@ impl ImportElections {
         other.is_some_and(|elected| elected.last_ms.abs_diff(timestamp_ms) <= COVERED_MS_MAX)
     }
 
-    /// Whether an import has stored samples of the cluster with this hash.
-    pub(crate) fn has(&self, cluster: u64) -> bool {
-        self.0.contains_key(&cluster)
-    }
-
     /// Records that the entry `log_index` stored samples of a replica up to `last_ms`. The shard has so many `live` elections.
     pub(crate) fn elect(&mut self, name: HaReplica, last_ms: Timestamp, log_index: u64, live: usize) {
         let Some(cluster) = name.cluster else { return };

@@ -267,6 +267,15 @@ fn c10_a_late_standby_fills_the_time_in_which_the_elected_replica_was_down() {
     assert_eq!(scenario.run().failover_and_gap_s(), (None, 15));
 }
 
+#[test]
+fn c10_a_late_standby_fills_the_time_before_the_first_sample_of_a_new_cluster() {
+    let mut scenario = HaScenario::new(RulesVersion::V7);
+    scenario.scrapers[0].down_s = 0..300;
+    scenario.scrapers[1] = HaScraper { lagging_s: 0..15, lag_s: 373, ..scenario.scrapers[1].clone() };
+    let run = scenario.run();
+    assert_eq!((run.samples(0)[0].value, run.failover_and_gap_s()), (7.0, (None, 15)));
+}
+
 fn period_s(length_s: Range<i64>) -> impl Strategy<Value = Range<i64>> {
     prop_oneof![1 => Just(NEVER), 2 => (60..500i64, length_s).prop_map(|(start_s, length_s)| start_s..start_s + length_s)]
 }
@@ -328,9 +337,9 @@ proptest! {
             let samples = run.samples(target);
             prop_assert!(samples.is_sorted_by(|a, b| a.value <= b.value), "a counter falls: {samples:?}");
             let changes = samples.windows(2).filter(|pair| sender_of(pair[0].timestamp_ms) != sender_of(pair[1].timestamp_ms)).count();
-            // A standby also fills the time in which the elected replica was down.
+            // A standby also fills the time before the elected replica began, and that in which it was down.
             let holes = scenario.scrapers.iter().filter(|scraper| !scraper.down_s.is_empty()).count();
-            prop_assert!(changes < run.elections.len() + 2 * holes, "the replicas are interleaved: {samples:?}");
+            prop_assert!(changes <= run.elections.len() + 2 * holes, "the replicas are interleaved: {samples:?}");
         }
         let replayed = run.replica.full_replay();
         prop_assert_eq!(replayed.contents(&[]), run.replica.contents(&[]));
