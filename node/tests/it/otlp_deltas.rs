@@ -82,6 +82,10 @@ async fn by_default_deltas_have_rates_whatever_their_starts_and_cumulative_serie
     let mut cumulative = metric("cumulative", "sum", &[t - 30_000, t].map(|time_ms| point(t - 60_000, time_ms, thirty.clone())));
     cumulative["sum"]["aggregationTemporality"] = json!(2);
     metrics.push(cumulative);
+    let totals: Vec<Value> = (1..=4).map(|n| point(t - 60_000, t - 60_000 + n * INTERVAL_MS, json!({"asInt": 30 * n}))).collect();
+    let mut switched = metric("switched", "sum", &totals);
+    switched["sum"]["aggregationTemporality"] = json!(2);
+    metrics.extend([metric("switched", "sum", &points(t - 60_000, |time_ms| time_ms - INTERVAL_MS, &thirty)), switched]);
     for _ in 0..2 {
         assert_eq!(export(caller, id, &metrics).await, json!({}));
     }
@@ -89,12 +93,13 @@ async fn by_default_deltas_have_rates_whatever_their_starts_and_cumulative_serie
     for (name, _) in starts {
         assert_eq!(value(caller, id, &format!("rate({name}_total[5m])"), t).await, (2.0, false), "{name}");
     }
+    assert_eq!(value(caller, id, "rate(switched_total[5m])", t).await, (2.0, false));
     assert_eq!(value(caller, id, "increase(single_total[5m])", t).await, (5.0, false));
     assert_eq!(value(caller, id, "increase(cumulative_total[5m])", t).await, (0.0, false));
     assert_eq!(caller.data(&shared.path("api/v1/features")).await["promql"]["use_start_timestamps"], false);
 
     // A step of a range query sees samples before its window, which an instant query does not read.
-    for name in ["steady", "absent", "unmoved"] {
+    for name in ["steady", "absent", "unmoved", "switched"] {
         let (query, start_ms) = (format!("increase({name}_total[100s])"), t - 700_000);
         let path = format!("api/v1/query_range?query={query}&start={}&end={}&step=37", seconds(start_ms), seconds(t));
         let steps = caller.data(&shared.path(&path)).await["result"][0]["values"].take();

@@ -9,20 +9,25 @@ pub(super) struct Starts {
     of_cumulative: bool,
     /// The time of the sample before. It begins above 0, because a start of 0 is unknown.
     previous_ms: Timestamp,
+    follows_delta: bool,
 }
 
 impl Starts {
     pub(super) fn new(of_cumulative: bool) -> Self {
-        Self { of_cumulative, previous_ms: 1 }
+        Self { of_cumulative, previous_ms: 1, follows_delta: false }
     }
 
     /// Returns the start of the next sample. A delta begins no earlier than the sample before it, so it counts in full even if its sender
     /// gives no start, or intervals that overlap. If that sample is outside a window, so is either start, and the result is the same.
     pub(super) fn next(&mut self, stored_ms: Timestamp, timestamp_ms: Timestamp) -> Timestamp {
         let previous_ms = std::mem::replace(&mut self.previous_ms, timestamp_ms);
-        match delta_start(stored_ms, timestamp_ms) {
+        let delta_start_ms = delta_start(stored_ms, timestamp_ms);
+        let follows_delta = std::mem::replace(&mut self.follows_delta, delta_start_ms.is_some());
+        match delta_start_ms {
             Some(start_ms) => start_ms.max(previous_ms),
             None if self.of_cumulative => stored_ms,
+            // A sender that changes to cumulative samples counts from zero.
+            None if follows_delta => previous_ms,
             None => 0,
         }
     }
