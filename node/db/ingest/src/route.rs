@@ -45,6 +45,8 @@ pub(crate) enum Kind {
     /// Results of rules, and the metrics of the cluster itself.
     Rule,
     Scrape,
+    /// As [`Self::LateWrite`], for a spooled scrape.
+    LateScrape,
     Import,
     /// An import from a backup.
     Restore,
@@ -58,7 +60,11 @@ impl Kind {
     }
 
     fn is_backlog(self) -> bool {
-        matches!(self, Self::LateWrite | Self::Backlog)
+        matches!(self, Self::LateWrite | Self::LateScrape | Self::Backlog)
+    }
+
+    fn is_scrape(self) -> bool {
+        matches!(self, Self::Scrape | Self::LateScrape)
     }
 }
 
@@ -84,7 +90,7 @@ struct Open {
 pub(crate) async fn write(node: &IngestHandle, workspace: &str, kind: Kind, parts: &[ShardWrite], deadline: Instant) -> Vec<PartOutcome> {
     let request_id: u128 = rand::rng().random();
     let mut outcomes = send(node, workspace, request_id, kind, parts, deadline).await;
-    if kind != Kind::Scrape {
+    if !kind.is_scrape() {
         return outcomes;
     }
     for outcome in &outcomes {
@@ -224,7 +230,7 @@ async fn round(node: &IngestHandle, workspace: &str, open: Vec<Open>, attempt: u
     }
     let local = join_all(local.into_iter().map(|part| async move {
         let Open { batch_id, generation, ref rows, ref twin, .. } = part;
-        let (is_restore, is_scrape) = (part.kind == Kind::Restore, part.kind == Kind::Scrape);
+        let (is_restore, is_scrape) = (part.kind == Kind::Restore, part.kind.is_scrape());
         let (is_rule_output, is_backlog) = (part.kind == Kind::Rule, part.kind.is_backlog());
         let (rows, twin) = (rows.clone(), twin.clone());
         let of_shard = QueuedWrite { batch_id, generation, rows, twin, is_restore, is_scrape, is_rule_output, is_backlog };
@@ -284,7 +290,7 @@ async fn queue_fairly(
 ) -> WriteReceipt {
     let traffic = match kind {
         Kind::Rule => Traffic::Rules,
-        Kind::Scrape => Traffic::Scrapes,
+        Kind::Scrape | Kind::LateScrape => Traffic::Scrapes,
         Kind::Write | Kind::LateWrite | Kind::Import | Kind::Restore | Kind::Backlog => Traffic::of_write(Some(part.rows.len())),
     };
     let claim = node.proposal_room().claim(local.workspace.as_str(), traffic);
@@ -293,7 +299,7 @@ async fn queue_fairly(
     }
     let mut queued = std::pin::pin!(async {
         match limits::continuing::look_up(node.limits(), local, &part).await {
-            Ok(lookup) if matches!(kind, Kind::Rule | Kind::Scrape) => local.queue.write_urgent(part, lookup).await,
+            Ok(lookup) if kind == Kind::Rule || kind.is_scrape() => local.queue.write_urgent(part, lookup).await,
             Ok(lookup) => local.queue.write_with(part, lookup, pause.and_then(|pause| node.batcher().wait(node.cluster(), pause))).await,
             Err(error) => Outcome::Unavailable(error.to_string()).into(),
         }

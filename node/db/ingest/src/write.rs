@@ -112,7 +112,7 @@ pub fn write<'a>(node: &'a IngestHandle, workspace: &'a Arc<Workspace>, scope: &
     traced(node, run_stages(node, workspace, scope, source, None))
 }
 
-/// As [`write()`], for a remote write or OTLP request, whose samples may be older than the workspace's windows.
+/// As [`write()`], for a remote write, an OTLP request or a spooled scrape, whose samples may be older than the workspace's windows.
 pub fn write_from<'a>(
     node: &'a IngestHandle,
     workspace: &'a Arc<Workspace>,
@@ -203,7 +203,7 @@ impl<'a> WriteContext<'a> {
 
     /// Takes the samples that are to be imported out of `split`.
     async fn take_backlog(&mut self, split: &mut SplitRequest, plan: &BacklogPlan) -> Result<Option<Backlog>, WriteError> {
-        self.kind = plan.live;
+        self.kind = if self.kind == Kind::Scrape { Kind::LateScrape } else { plan.live };
         let Some(range_ms) = plan.imported_ms.clone() else { return Ok(None) };
         // An import needs the labels that the series cache has left out.
         let parts: Arc<[ShardWrite]> = self.split(None).await?.parts.into();

@@ -91,6 +91,11 @@ impl Node<'_> {
         self.store().node().map(|node| read(&node))
     }
 
+    /// Sets how far its wall clock is ahead of [`Cluster::now_ms`].
+    pub fn set_clock_offset(self, offset_ms: i64) {
+        self.store().clock.set_offset(offset_ms);
+    }
+
     /// Cuts its power. The Raft log may lose writes that were not synced.
     pub fn kill(self) {
         self.cluster.control.borrow_mut().crash(self.host);

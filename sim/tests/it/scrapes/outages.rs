@@ -103,6 +103,27 @@ fn i31_the_spool_survives_a_power_loss_that_tears_its_end() {
 }
 
 #[test]
+fn c6_a_spool_that_is_older_than_the_late_window_is_stored() {
+    scenario::run(async |cluster| {
+        let (targets, nodes @ [one, two, three]) = Targets::start(cluster, 1_000, &[]).await;
+        let began_ms = cluster.now_ms();
+        two.kill();
+        three.kill();
+        cluster.sleep(OUTAGE).await;
+        let until_ms = cluster.now_ms() - 1_000;
+        one.stop().await;
+        nodes.iter().for_each(|node| node.set_clock_offset(4 * 3_600_000));
+
+        futures::future::join_all(nodes.map(Node::restart)).await;
+        wait_until_written(one).await;
+        let up = slots(two, "up", until_ms).await;
+        assert!(up.values().all(|values| values.keys().last() >= Some(&(until_ms - 1_000))), "{up:?}");
+        assert_eq!(targets.gaps(&up).into_iter().find(|slot_ms| *slot_ms > began_ms + TAKEOVER_MS), None);
+        assert_eq!(one.metric(DROPPED).await.unwrap_or(0.0), 0.0);
+    });
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_spool_that_drains_slowly_delays_newer_scrapes_by_two_minutes() {
     scenario::run(async |cluster| {

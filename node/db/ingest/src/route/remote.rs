@@ -137,7 +137,7 @@ fn to_wire(part: &Open, rows: Bytes) -> WritePart {
         rows,
         is_import: part.kind.is_import(),
         is_restore: part.kind == Kind::Restore,
-        is_scrape: part.kind == Kind::Scrape,
+        is_scrape: part.kind.is_scrape(),
         is_rule_output: part.kind == Kind::Rule,
         is_backlog: part.kind.is_backlog(),
         pause_ms: part.pause.map_or(0, |pause| u32::try_from(pause.as_millis()).unwrap_or(u32::MAX)),

@@ -60,6 +60,8 @@ pub struct Batch {
     pub(crate) needed_label_bytes: usize,
     /// Bytes of the labels of all rows.
     pub(crate) row_label_bytes: usize,
+    /// Whether it has waited in the spool. In other batches, an old sample has a timestamp of the target, and is no backlog.
+    pub(super) is_spooled: bool,
     /// How many of `rows` an unfinished write has stored.
     pub(super) written_rows: AtomicUsize,
 }

@@ -74,6 +74,7 @@ impl Batch {
             discarded: Contents { samples: reader.varint_u32()?, histograms: reader.varint_u32()?, exemplars: reader.varint_u32()? },
             exemplars_dropped: reader.varint_u32()?,
             metadata: read_metadata(&mut reader)?,
+            is_spooled: true,
             ..Self::default()
         };
         let mut labels = LabelWriter::default();

@@ -5,7 +5,7 @@ use super::catalog::Fate;
 use crate::IngestHandle;
 use crate::room::Traffic;
 use crate::split::sink::PointExemplar;
-use crate::write::{Accepted, Reservation, Source, WriteError};
+use crate::write::{Accepted, ImportRight, Reservation, Sender, Source, WriteError, write_from};
 use base::scope::Scope;
 use cluster::view::Workspace;
 use futures::future::BoxFuture;
@@ -95,6 +95,8 @@ pub fn write_batch<'a>(
     batch: &'a Arc<Batch>,
 ) -> BoxFuture<'a, Result<Accepted, WriteError>> {
     Box::pin(async move {
+        let scope = Scope::default();
+        let spool = Sender { scope: &scope, is_forwarder: false, import_right: &|| ImportRight::Allowed(Scope::default()) };
         let mut result = Ok(Accepted::Stored);
         let mut has_more = !batch.is_empty();
         while has_more {
@@ -102,7 +104,11 @@ pub fn write_batch<'a>(
             let end = slice.rows.end;
             let reservation = Reservation::begin(node, workspace, Traffic::Scrapes).await;
             let source = Source::Scrape { batch: Arc::clone(batch), slice, reservation };
-            match crate::write(node, workspace, &Scope::default(), source).await.result {
+            let writing = match batch.is_spooled {
+                true => write_from(node, workspace, spool, source),
+                false => crate::write(node, workspace, &scope, source),
+            };
+            match writing.await.result {
                 written @ (Ok(_) | Err(WriteError::Rejected { .. })) => result = result.and(written),
                 Err(error) => return Err(error),
             }

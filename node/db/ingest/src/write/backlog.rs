@@ -29,7 +29,7 @@ pub enum ImportRight {
     Denied(String),
 }
 
-/// Who sends a remote write or OTLP request.
+/// Who sends samples that may be a backlog.
 #[derive(Clone, Copy)]
 pub struct Sender<'a> {
     /// The series that it may write.

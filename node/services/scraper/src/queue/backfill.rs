@@ -207,6 +207,9 @@ struct SelectedScrape {
 /// Whether shards would refuse the start of a segment for its age (`invariants.md` C6).
 fn is_expired(node: &ScraperHandle, workspace: &Workspace, segment: &Segment) -> bool {
     let limits = &workspace.record.limits;
-    let window_ms = limits.late_window_ms.max(limits.out_of_order_window_ms);
+    let window_ms = match node.metadata.view().get().takes_backlogs(&workspace.record) {
+        true => limits.retention_ms,
+        false => limits.late_window_ms.max(limits.out_of_order_window_ms),
+    };
     scheduler::now_ms(node).is_some_and(|now_ms| now_ms.saturating_sub(segment.header.oldest_ms) > window_ms)
 }
