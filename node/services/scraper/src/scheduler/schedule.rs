@@ -149,7 +149,8 @@ impl<T> Planned<T> {
                 // As in Prometheus. If another node has scraped that slot after all, its samples are stored first and stay.
                 let slot_ms = self.due_ms.max(self.slots.latest(now_ms));
                 self.phase = Phase::Removed { slot_ms };
-                self.due_ms = slot_ms.saturating_add(self.slots.interval_ms().saturating_mul(2).max(REMOVAL_DELAY_MS_MIN));
+                let interval_ms = self.slots.interval_ms();
+                self.due_ms = slot_ms.saturating_add(interval_ms.saturating_add(interval_ms / 10).max(REMOVAL_DELAY_MS_MIN));
             }
             return true;
         };
@@ -211,9 +212,11 @@ mod tests {
     const OF_OTHER: Option<(i64, bool)> = Some((15_000, false));
 
     #[test]
-    fn a_removed_target_gets_markers_for_its_next_slot_two_intervals_later() {
+    fn a_removed_target_gets_markers_for_its_next_slot_as_soon_as_in_prometheus() {
+        let written_by = |until_s| Node::default().run_until(1).list(OWNED).run_until(31).list(None).run_until(until_s).written.clone();
+        assert_eq!([61, 62].map(written_by), [&[15, 30][..], &[15, 30, -45]]);
         let mut node = Node::default();
-        assert_eq!(node.run_until(1).list(OWNED).run_until(31).list(None).run_until(75).written, [15, 30]);
+        assert_eq!(node.run_until(1).list(OWNED).run_until(31).list(None).run_until(61).written, [15, 30]);
         node.is_outdated = true;
         assert_eq!(node.run_until(90).written, [15, 30]);
         node.is_outdated = false;
@@ -224,7 +227,7 @@ mod tests {
     #[test]
     fn a_target_that_comes_back_here_or_elsewhere_gets_no_markers() {
         for (back, expected) in [(OWNED, &[15, 60, 75][..]), (OF_OTHER, &[15])] {
-            assert_eq!(Node::default().list(OWNED).run_until(16).list(None).run_until(59).list(back).run_until(80).written, expected);
+            assert_eq!(Node::default().list(OWNED).run_until(16).list(None).run_until(46).list(back).run_until(80).written, expected);
         }
     }
 
