@@ -76,7 +76,7 @@ impl Files {
             let stamp = Stamp::of(&fs::metadata(&path)?);
             let text = match content.take().filter(|old| old.stamp == stamp) {
                 Some(old) => old.text,
-                None => String::from_utf8_lossy(&read_bounded(File::open(&path)?, FILE_BYTES_MAX)?).trim().into(),
+                None => yaml::decode_lossy(&read_bounded(File::open(&path)?, FILE_BYTES_MAX)?).trim().into(),
             };
             *content = Some(Content { text: text.clone(), stamp, checked: now });
             Ok(text)

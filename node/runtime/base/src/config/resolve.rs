@@ -298,7 +298,7 @@ fn read_auth(reader: &mut Reader<'_>) -> AuthConfig {
     let session_duration = reader.read(&s::AUTH_SESSION_DURATION, value::positive_duration);
     let max_staleness = reader.read(&s::AUTH_MAX_STALENESS, value::interval);
     let read_grace = reader.read(&s::AUTH_READ_GRACE, value::duration);
-    let metrics_token = reader.read(&s::AUTH_METRICS_TOKEN_FILE, value::secret_file);
+    let metrics_token = reader.read(&s::AUTH_METRICS_TOKEN_FILE, value::token_file);
     AuthConfig { is_on, root, may_root_write, metrics_token, issuers, sso, session_duration, max_staleness, read_grace }
 }
 

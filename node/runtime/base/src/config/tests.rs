@@ -347,6 +347,7 @@ fn settings_of_access_go_together_and_their_secrets_are_not_shown() {
         (&[two, "--auth.oidc-fetch", "--auth.oidc-ca-file=/ca"], "write ISSUER=PATH"),
         (&["--auth.oidc-issuer=https://i.example", &format!("--auth.oidc-jwks-file={secret}")], "not a JSON Web Key Set"),
         (&["--root-access-key=root-key", "--root-secret-key=short"], "at least 8 characters"),
+        (&["--auth.metrics-token-file=/dev/null"], "at least 8 characters"),
         (&["--root-access-key=root-key", "--root-secret-key-file=/nonexistent"], "cannot be read"),
     ] {
         let problems = Given { flags, ..Given::default() }.problems();

@@ -415,6 +415,11 @@ pub(super) fn secret_file(path: &str) -> Result<Option<SecretText>, ValueError> 
     if path.is_empty() { Ok(None) } else { optional_secret(read_file(path)?.trim()) }
 }
 
+/// As [`secret_file`], but the file must not be empty.
+pub(super) fn token_file(path: &str) -> Result<Option<SecretText>, ValueError> {
+    if path.is_empty() { Ok(None) } else { secret_file(path)?.ok_or(ValueError::ShortSecret).map(Some) }
+}
+
 /// Reads an issuer's public keys.
 pub(super) fn key_set(path: &Path) -> Result<PublicKeys, ValueError> {
     let path = path.display().to_string();

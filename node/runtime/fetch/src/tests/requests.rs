@@ -109,7 +109,7 @@ async fn credentials_come_from_the_job_the_url_or_a_file_that_may_change() {
     let missing = scraper.scrape(&from_file, &url).await;
     assert_eq!(missing, Err(FetchError::File { path: file.clone(), kind: std::io::ErrorKind::NotFound }));
     for token in ["one", "second"] {
-        fs::write(&file, format!("{token}\n")).unwrap();
+        fs::write(&file, format!("\u{feff}{token}\r\n")).unwrap();
         eventually("the new token is sent", async || {
             scraper.scrape(&from_file, &url).await.is_ok() && server.authorization() == Some(format!("Bearer {token}"))
         })
