@@ -47,7 +47,7 @@ async fn disk_of_another_version_is_left_as_it_is_and_the_node_says_which_binary
     let known = set_format(&data, of_meta, 99);
     let (status, said) = Alone::start(&data, port).wait();
     assert!(!status.success());
-    assert!(said.contains("the format of a record of the meta group is 99, this binary knows"), "{said}");
+    assert!(said.contains("the format of a record of the meta group is 99, which this binary does not know"), "{said}");
     assert_eq!(set_format(&data, of_meta, known), 99, "it was not touched");
 
     // A shard is not: the node runs, keeps it, and is not ready, so that whoever changes one binary after the other stops.

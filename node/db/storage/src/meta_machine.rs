@@ -275,7 +275,7 @@ mod tests {
         let with_more = b"\x02[{\"revision\":1,\"from_the_future\":1},{}]";
         for (checkpoint, told) in [
             (bytes(&state), format!("the cluster's feature level is {}, this binary's is {LEVEL}", LEVEL + 1)),
-            (of_version_9, "the format of a record of the meta group is 9, this binary knows 2".to_owned()),
+            (of_version_9, "the format of a record of the meta group is 9, which this binary does not know".to_owned()),
             (with_more.to_vec(), format!("feature level is {LEVEL}: unknown field `from_the_future`")),
         ] {
             let error = open_on(&store, &checkpoint).unwrap_err();

@@ -15,9 +15,8 @@ const VERSION: u8 = 2;
 pub enum DecodeError {
     /// Written by a binary that knows another form.
     #[error(
-        "the format of a record of the meta group is {}, this binary knows {known}: use another version of flotilla",
-        .0.map_or_else(|| "missing".to_owned(), |found| found.to_string()),
-        known = VERSION
+        "the format of a record of the meta group is {}, which this binary does not know: use another version of flotilla",
+        .0.map_or_else(|| "missing".to_owned(), |found| found.to_string())
     )]
     Version(Option<u8>),
     /// Not the JSON it should be, or with something that only a newer binary knows.
