@@ -175,8 +175,10 @@ class Site:
             raise BenchmarkError(f"live samples were rejected: {outcome}")
         today = int(now) // DAY_S
         call(f"{self.url}{base}/api/v1/import", b"\n".join(day_lines(day, pods) for day in range(today - STEP_DAYS, today)))
-        alerts = [{"labels": {"alertname": "Posted", "step": step, "number": str(number)}} for number in range(ALERTS)]
-        self.request(f"{base}/alertmanager/api/v2/alerts", alerts)
+        # A jump of the clock looks like an outage, which extends all alerts. So each step resolves those of the one before.
+        for posted_step, ends in ((str(self.step - 1), now), (step, now + DAY_S)):
+            posted = ({"alertname": "Posted", "step": posted_step, "number": str(number)} for number in range(ALERTS))
+            self.request(f"{base}/alertmanager/api/v2/alerts", [{"labels": one, "endsAt": rfc3339(ends)} for one in posted])
         matchers = [{"name": "number", "value": str(self.step % ALERTS), "isRegex": False}]
         silence = {"matchers": matchers, "startsAt": rfc3339(now), "endsAt": rfc3339(now + DAY_S), "createdBy": "years", "comment": step}
         self.request(f"{base}/alertmanager/api/v2/silences", silence)
