@@ -42,13 +42,21 @@ pub struct Gather {
 /// What has come in this pass of the series that are spread over shards.
 #[derive(Debug, Default)]
 struct Moved {
-    /// Series and their placement hashes, by read of the fragment.
-    parts: Vec<(SelectId, Vec<Arc<RawSeries>>, Vec<u64>)>,
+    parts: Vec<MovedPart>,
     held: Vec<Reservation>,
     /// The lowest hash at which a shard ended early.
     narrowed_to: Option<u64>,
     /// The most that one shard sent.
     answer_bytes_max: u64,
+}
+
+/// Moved series of one read of the fragment.
+#[derive(Debug)]
+struct MovedPart {
+    select: SelectId,
+    series: Vec<Arc<RawSeries>>,
+    /// The placement hash of each series.
+    hashes: Vec<u64>,
 }
 
 /// What an evaluation collects beside its value.
@@ -116,7 +124,7 @@ impl Gather {
         for frame in answer {
             self.take(frame.0)?;
         }
-        let moved_bytes = self.moved.parts[earlier_parts..].iter().flat_map(|(_, series, _)| series).map(|one| one.moved_bytes()).sum();
+        let moved_bytes = self.moved.parts[earlier_parts..].iter().flat_map(|part| &part.series).map(|one| one.moved_bytes()).sum();
         self.moved.answer_bytes_max = self.moved.answer_bytes_max.max(moved_bytes);
         Ok(())
     }
@@ -141,7 +149,7 @@ impl Gather {
             },
             Piece::Moved { select, series, hashes } => {
                 self.moved.held.push(self.budget.reserve(0, series.iter().map(|one| one.moved_bytes()).sum())?);
-                self.moved.parts.push((select, series, hashes));
+                self.moved.parts.push(MovedPart { select, series, hashes });
             }
             Piece::Narrowed { last_hash } => {
                 self.moved.narrowed_to = Some(self.moved.narrowed_to.map_or(last_hash, |to| to.min(last_hash)))
@@ -197,7 +205,7 @@ impl Gather {
         let last_hash = pass.map_or(u64::MAX, |pass| narrowed_to.unwrap_or(u64::MAX).clamp(pass.first_hash, pass.last_hash));
         if !parts.is_empty() {
             // Another shard may lack the series beyond.
-            let complete = |(select, mut series, hashes): (SelectId, Vec<Arc<RawSeries>>, Vec<u64>)| {
+            let complete = |MovedPart { select, mut series, hashes }| {
                 let mut hashes = hashes.into_iter();
                 series.retain(|_| hashes.next().is_none_or(|hash| hash <= last_hash));
                 (select, series)

@@ -135,15 +135,15 @@ proptest::proptest! {
         denied in proptest::collection::vec(proptest::bool::ANY, 1..30),
         wanted in proptest::collection::vec(proptest::option::of(0..30_u64), 5),
     ) {
-        let entry_of = |(number, is_denied): (u64, &bool)| {
+        let entry_of = |number: u64, is_denied: bool| {
             let mut record = upload(number);
             record.decision.is_allowed = !is_denied;
             record.action = [Action::PutRuleGroupsNamespace, Action::ListWorkspaces][number as usize % 2];
             Entry { number, store: 1, record }
         };
-        let (entries, mut log): (Vec<Entry>, _) = ((1..).zip(&denied).map(entry_of).collect(), AuditLog::default());
+        let (entries, mut log): (Vec<Entry>, _) = ((1..).zip(&denied).map(|(number, is_denied)| entry_of(number, *is_denied)).collect(), AuditLog::default());
         log.put(put(entries.iter().map(|entry| entry.record.clone()).collect()), &state());
-        let like = |field: usize| wanted[field].map(|number| entry_of((number, &(number % 3 == 0))).record);
+        let like = |field: usize| wanted[field].map(|number| entry_of(number, number % 3 == 0).record);
         let filter = Filter {
             start_ms: like(0).map(|record| record.time),
             end_ms: like(1).map(|record| record.time),
