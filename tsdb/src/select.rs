@@ -11,6 +11,7 @@ pub(crate) use one_by_one::{OneByOne, is_cheaper};
 use model::Matcher;
 use model::matcher::MatchOp;
 use model::regex::Regex;
+pub(crate) use model::regex::has_prefix;
 use roaring::RoaringBitmap;
 use std::ops::ControlFlow;
 
@@ -107,12 +108,6 @@ fn first_shared(left: &RoaringBitmap, right: &RoaringBitmap) -> Option<u32> {
     (left & right).min()
 }
 
-/// As [`str::starts_with`]. An empty text may have an unmapped address, at which the vectorized `memcmp` is very slow.
-#[inline]
-pub(crate) fn has_prefix(value: &str, prefix: &str) -> bool {
-    prefix.is_empty() || value.starts_with(prefix)
-}
-
 /// Which values of a label are meant.
 #[derive(Clone, Copy)]
 pub(crate) enum Values<'a> {
@@ -191,11 +186,12 @@ impl<'a> About<'a> {
         match (matcher.op, value) {
             (MatchOp::Equal | MatchOp::NotEqual, "") => return Self::All,
             (MatchOp::Equal | MatchOp::NotEqual, value) => return Self::One(value),
-            (_, ".*") => return Self::Nothing,
-            (_, ".+") => return Self::All,
             _ => {}
         }
         let Some(regex) = matcher.regex() else { return Self::Nothing };
+        if regex.matches_any_text() {
+            return if regex.is_match("") { Self::Nothing } else { Self::All };
+        }
         if regex.is_match("") {
             return Self::Pattern { prefix: "", finds: false };
         }
@@ -280,6 +276,36 @@ fn each_about<S: Source + ?Sized>(source: &S, matcher: &Matcher, about: &About<'
 /// # Errors
 /// The source cannot be read.
 pub(crate) fn select<S: Source>(source: &S, matchers: &[Matcher]) -> Result<RoaringBitmap, S::Error> {
+    select_unless(source, matchers, |_, _| false)
+}
+
+/// Series whose labels are checked in the time that the postings of one value take.
+const SERIES_PER_POSTINGS: u64 = 32;
+
+/// As [`select`], but leaves out the matchers that are cheaper to check on the labels of the series that the others find, and returns them.
+///
+/// # Errors
+/// The source cannot be read.
+pub(crate) fn select_roughly<'m, S: Source>(source: &S, matchers: &'m [Matcher]) -> Result<(RoaringBitmap, Vec<&'m Matcher>), S::Error> {
+    let mut unchecked = Vec::new();
+    let found = select_unless(source, matchers, |matcher, series| {
+        let series_max = match About::of(matcher) {
+            About::All => source.value_count(&matcher.name) * SERIES_PER_POSTINGS,
+            About::Pattern { prefix: "", .. } => source.value_count(&matcher.name),
+            _ => 0,
+        };
+        unchecked.extend((series < series_max).then_some(matcher));
+        series < series_max
+    })?;
+    Ok((found, unchecked))
+}
+
+/// `skips` is told each matcher after the first, with the number of series that are left.
+fn select_unless<'m, S: Source>(
+    source: &S,
+    matchers: &'m [Matcher],
+    mut skips: impl FnMut(&'m Matcher, u64) -> bool,
+) -> Result<RoaringBitmap, S::Error> {
     let (refusing, mut needed): (Vec<&Matcher>, Vec<&Matcher>) = matchers.iter().partition(|matcher| matcher.matches_empty());
     // Cheap look-ups first: they make the later ones unnecessary when nothing is left.
     needed.sort_by_cached_key(|matcher| (source.len_of(matcher).unwrap_or(u64::MAX), rank(matcher)));
@@ -296,7 +322,9 @@ pub(crate) fn select<S: Source>(source: &S, matchers: &[Matcher]) -> Result<Roar
         if found.is_empty() {
             break;
         }
-        source.combine(matcher, how, &mut found)?;
+        if !skips(matcher, found.len()) {
+            source.combine(matcher, how, &mut found)?;
+        }
     }
     Ok(found)
 }

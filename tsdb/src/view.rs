@@ -22,7 +22,7 @@ use crate::error::{Corruption, StoreError};
 use crate::head::{Head, HeadChunk, Line, OutOfOrder, SealedChunk};
 use crate::postings::Index;
 use crate::record::{Record, Value};
-use crate::select::select;
+use crate::select::select_roughly;
 use crate::shard::locks::RwLockReadGuard;
 use crate::shard::{IdLimit, Shard};
 use crate::state::Tombstones;
@@ -404,11 +404,11 @@ impl ReadView {
     }
 
     fn matching_in_head(&self, matchers: &[Matcher]) -> RoaringBitmap {
-        let Ok(mut found) = select(&*self.shard.index.read(), matchers);
+        let Ok((mut found, unchecked)) = select_roughly(&*self.shard.index.read(), matchers);
         if let Some(limit) = self.id_limit.get() {
             found.remove_range(*limit..);
         }
-        found
+        if unchecked.is_empty() { found } else { self.satisfying(&found, &unchecked) }
     }
 
     /// Copies what the head holds of a batch; series that are neither in the head's range nor stored are left out.

@@ -1,7 +1,7 @@
 //! One label condition; the same type in selectors, index lookups, silences and routes.
 
 use crate::labels::{Labels, METRIC_NAME};
-use crate::regex::{Regex, RegexCache, RegexError};
+use crate::regex::{Regex, RegexCache, RegexError, has_prefix};
 use std::fmt;
 
 /// How a matcher compares.
@@ -95,9 +95,10 @@ impl Matcher {
     /// Whether `value` (empty if the label is absent) satisfies the condition.
     #[must_use]
     pub fn matches(&self, value: &str) -> bool {
+        let is_equal = || value.len() == self.value.len() && has_prefix(value, &self.value);
         match (self.op, &self.regex) {
-            (MatchOp::Equal, _) => value == self.value,
-            (MatchOp::NotEqual, _) => value != self.value,
+            (MatchOp::Equal, _) => is_equal(),
+            (MatchOp::NotEqual, _) => !is_equal(),
             (MatchOp::Regex, Some(regex)) => regex.is_match(value),
             (MatchOp::NotRegex, Some(regex)) => !regex.is_match(value),
             (MatchOp::Regex | MatchOp::NotRegex, None) => false,

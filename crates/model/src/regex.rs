@@ -167,8 +167,14 @@ impl Regex {
     #[must_use]
     pub fn is_match(&self, value: &str) -> bool {
         let engine = || self.inner.without_groups.as_ref().or_else(|| self.inner.engine().ok());
-        let by_engine = || value.starts_with(self.prefix()) && engine().is_some_and(|engine| engine.is_match(value));
+        let by_engine = || has_prefix(value, self.prefix()) && engine().is_some_and(|engine| engine.is_match(value));
         self.inner.shape.decides(value).unwrap_or_else(by_engine)
+    }
+
+    /// Whether it is known to match every text that is not empty.
+    #[must_use]
+    pub fn matches_any_text(&self) -> bool {
+        matches!(&self.inner.shape, Shape::Around { prefix, suffix, .. } if prefix.is_empty() && suffix.is_empty())
     }
 
     /// All values that match, sorted, if the pattern is a choice of at most 256 literals, or of one for each byte of its text.
@@ -210,6 +216,13 @@ impl Regex {
         out.push_str(rest);
         Some(out)
     }
+}
+
+/// As [`str::starts_with`]. An empty text may have an unmapped address, at which the vectorized `memcmp` is very slow.
+#[inline]
+#[must_use]
+pub fn has_prefix(value: &str, prefix: &str) -> bool {
+    prefix.is_empty() || value.starts_with(prefix)
 }
 
 /// What the group with a number or a name matched.

@@ -57,7 +57,7 @@ proptest! {
     #[test]
     fn selection_is_what_every_matcher_accepts(
         series in vec((0u8..4, 0u8..4), 0..20),
-        matchers in vec((0usize..3, 0usize..4, 0usize..11), 0..4),
+        matchers in vec((0usize..3, 0usize..4, 0usize..14), 0..4),
     ) {
         let value = |n: u8| ["", "a", "b", "ab"][usize::from(n)];
         let labels: Vec<Labels> = series.iter().map(|(x, y)| Labels::from_pairs([("x", value(*x)), ("y", value(*y))])).collect();
@@ -66,7 +66,7 @@ proptest! {
             .iter()
             .map(|(name, op, pattern)| {
                 let op = [MatchOp::Equal, MatchOp::NotEqual, MatchOp::Regex, MatchOp::NotRegex][*op];
-                Matcher::new(["x", "y", "z"][*name], op, ["", "a", "b", "a|b", "a|", ".*", ".+", "a.*", "ab|zz", "(a|b)", "(?:ab|c\\.d)"][*pattern]).unwrap()
+                Matcher::new(["x", "y", "z"][*name], op, ["", "a", "b", "a|b", "a|", ".*", ".+", "a.*", "ab|zz", "(a|b)", "(?:ab|c\\.d)", ".*.*", "(.+).*", ".*b"][*pattern]).unwrap()
             })
             .collect();
         let found: Vec<u32> = select(&source, &matchers).unwrap().iter().collect();
@@ -75,7 +75,10 @@ proptest! {
             .filter(|(_, labels)| matchers.iter().all(|m| m.matches_labels(labels)))
             .map(|(sid, _)| sid)
             .collect();
-        prop_assert_eq!(found, expected);
+        prop_assert_eq!(found, expected.clone());
+        let (rough, unchecked) = select_roughly(&source, &matchers).unwrap();
+        let is_selected = |sid: &u32| unchecked.iter().all(|m| m.matches_labels(&source.series[*sid as usize]));
+        prop_assert_eq!(rough.iter().filter(is_selected).collect::<Vec<_>>(), expected);
     }
 }
 

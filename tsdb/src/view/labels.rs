@@ -2,7 +2,7 @@
 
 use super::{BATCH_SERIES, BLOCK_CACHED_SERIES_MAX, ReadError, ReadView};
 use crate::postings::Index;
-use model::Labels;
+use model::{Labels, Matcher};
 use roaring::RoaringBitmap;
 
 /// Slots of the cache of partial label sets; a power of two.
@@ -35,6 +35,24 @@ impl ReadView {
             }
         }
         Ok(())
+    }
+
+    /// Returns those of `sids` that are in the head and satisfy all matchers.
+    pub(super) fn satisfying(&self, sids: &RoaringBitmap, matchers: &[&Matcher]) -> RoaringBitmap {
+        let (mut kept, mut rest) = (RoaringBitmap::new(), sids.iter().peekable());
+        while rest.peek().is_some() {
+            let batch: Vec<u32> = rest.by_ref().take(BATCH_SERIES).collect();
+            let (head, index) = (self.shard.head.read(), self.shard.index.read());
+            head.fetch_for_read(&batch, |_| false);
+            let satisfies = |sid: &u32| {
+                head.slot_of_sid(*sid).and_then(|slot| head.series(slot)).is_some_and(|series| {
+                    let value_of = |name| index.pair_of(series.pairs, name).and_then(|pair| index.pair(pair)).map_or("", |pair| pair.1);
+                    matchers.iter().all(|matcher| matcher.matches(value_of(&matcher.name)))
+                })
+            };
+            kept.extend(batch.into_iter().filter(satisfies));
+        }
+        kept
     }
 }
 

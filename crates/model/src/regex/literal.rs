@@ -1,5 +1,6 @@
 //! What can be known about matching values without running the engine.
 
+use super::has_prefix;
 use regex_syntax::hir::{Class, Dot, Hir, HirKind};
 
 /// Members of the set of a short pattern. A longer pattern may have one for each byte of its text.
@@ -26,10 +27,12 @@ impl Shape {
         if let Some(set) = alternatives(hir, pattern_bytes) {
             return Self::Set(set);
         }
-        let parts = match hir.kind() {
-            HirKind::Concat(parts) => parts.as_slice(),
-            _ => std::slice::from_ref(hir),
+        let mut parts: Vec<&Hir> = match hir.kind() {
+            HirKind::Concat(parts) => parts.iter().collect(),
+            _ => vec![hir],
         };
+        // Dashboards write `$pod.*`, which becomes `.*.*`.
+        parts.dedup_by(|next, previous| any_text(next) == Some(AnyText::Any) && any_text(previous).is_some());
         let around = |prefix: Option<&str>, any: &Hir, suffix: Option<&str>| {
             Some(Self::Around {
                 prefix: prefix?.to_owned(),
@@ -37,7 +40,7 @@ impl Shape {
                 middle_bytes_min: usize::from(any_text(any)? == AnyText::NotEmpty),
             })
         };
-        let shape = match parts {
+        let shape = match parts[..] {
             [any] => around(Some(""), any, Some("")),
             [first, last] if any_text(last).is_some() => around(text_of(first), last, Some("")),
             [first, last] => around(Some(""), first, text_of(last)),
@@ -56,8 +59,8 @@ impl Shape {
             Self::Set(set) => Some(set.binary_search_by(|candidate| candidate.as_str().cmp(value)).is_ok()),
             Self::Around { prefix, suffix, middle_bytes_min } => Some(
                 value.len() >= prefix.len() + suffix.len() + middle_bytes_min
-                    && value.starts_with(prefix.as_str())
-                    && value.ends_with(suffix.as_str()),
+                    && has_prefix(value, prefix)
+                    && (suffix.is_empty() || value.ends_with(suffix.as_str())),
             ),
             Self::Contains(text) => Some(value.contains(text.as_str())),
             Self::Other => None,
