@@ -201,7 +201,7 @@ impl<'p> Evaluator<'p> {
     fn stream_result(&mut self, is_instant: bool, sink: Sink<'_, 'p>) -> Result<(), EvalError> {
         if !self.plan.params.delayed_name_removal {
             // The caller sorts a result that has no order of its own.
-            self.any_order = Some(self.plan.root);
+            self.any_order = Some(self.plan.root).filter(|root| !self.is_ordered(*root));
             return self.stream(self.plan.root, sink);
         }
         let block = self.vector(self.plan.root)?;

@@ -1,5 +1,6 @@
 //! A label set: names and values, sorted by name, each name once.
 
+use std::cell::Cell;
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -7,6 +8,9 @@ use std::sync::Arc;
 
 /// The label that holds the metric name.
 pub const METRIC_NAME: &str = "__name__";
+
+/// The largest buffer that a thread keeps for building label sets.
+const SPARE_BYTES_MAX: usize = 4096;
 
 /// A sorted, unique label set; cheap to clone. Values are never empty: an empty value is an absent label.
 ///
@@ -35,15 +39,14 @@ impl Labels {
 
     /// Builds a set from pairs that are sorted by name, without duplicates or empty values.
     pub fn from_sorted<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
-        let mut text = String::with_capacity(128);
-        let mut ends = Vec::with_capacity(24);
-        for (name, value) in pairs {
-            text.push_str(name);
-            ends.push(text.len() as u32);
-            text.push_str(value);
-            ends.push(text.len() as u32);
+        thread_local!(static SPARE: Cell<LabelsBuffer> = Cell::default());
+        let mut buffer = SPARE.take();
+        buffer.fill(pairs);
+        let labels = buffer.to_labels();
+        if buffer.text.capacity() <= SPARE_BYTES_MAX {
+            SPARE.set(buffer);
         }
-        Self { text: Arc::from(text), ends: Arc::from(ends) }
+        labels
     }
 
     /// Number of labels.
@@ -71,9 +74,10 @@ impl Labels {
     }
 
     /// The labels in name order.
+    #[inline]
     #[must_use]
     pub fn iter(&self) -> Iter<'_> {
-        Iter { labels: self, index: 0 }
+        Iter { text: &self.text, ends: &self.ends, offset: 0 }
     }
 
     /// This set without the labels for which `keep` is false.
@@ -95,11 +99,48 @@ impl Labels {
     }
 }
 
+/// A label set that is overwritten again and again without allocating. It has the same hash as equal [`Labels`].
+#[derive(Debug, Default, Hash)]
+pub struct LabelsBuffer {
+    ends: Vec<u32>,
+    text: String,
+}
+
+impl LabelsBuffer {
+    /// Replaces its labels. See [`Labels::from_sorted`].
+    #[inline]
+    pub fn fill<'a>(&mut self, pairs: impl IntoIterator<Item = (&'a str, &'a str)>) {
+        self.text.clear();
+        self.ends.clear();
+        for (name, value) in pairs {
+            self.text.push_str(name);
+            self.ends.push(self.text.len() as u32);
+            self.text.push_str(value);
+            self.ends.push(self.text.len() as u32);
+        }
+    }
+
+    /// Returns a copy of its labels.
+    #[must_use]
+    pub fn to_labels(&self) -> Labels {
+        Labels { text: Arc::from(self.text.as_str()), ends: Arc::from(self.ends.as_slice()) }
+    }
+}
+
+impl PartialEq<Labels> for LabelsBuffer {
+    #[inline]
+    fn eq(&self, other: &Labels) -> bool {
+        self.ends.len() == other.ends.len() && (self.ends.is_empty() || (*self.ends == *other.ends && *self.text == *other.text))
+    }
+}
+
 /// Iterates over (name, value) in name order.
 #[derive(Clone, Debug)]
 pub struct Iter<'a> {
-    labels: &'a Labels,
-    index: usize,
+    /// The text from `offset` on, and the ends of its pieces.
+    text: &'a str,
+    ends: &'a [u32],
+    offset: u32,
 }
 
 impl<'a> Iterator for Iter<'a> {
@@ -107,12 +148,11 @@ impl<'a> Iterator for Iter<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        if self.index >= self.labels.ends.len() {
-            return None;
-        }
-        let pair = (self.labels.piece(self.index), self.labels.piece(self.index + 1));
-        self.index += 2;
-        Some(pair)
+        let ([name_end, end], ends) = self.ends.split_first_chunk()?;
+        let (pair, text) = self.text.split_at_checked((end - self.offset) as usize)?;
+        let pair = pair.split_at_checked((name_end - self.offset) as usize);
+        *self = Self { text, ends, offset: *end };
+        pair
     }
 }
 
@@ -308,6 +348,19 @@ mod tests {
         let all: Vec<Labels> = two.chain(pairs.iter().map(|pair| Labels::from_pairs([*pair]))).chain([Labels::empty()]).collect();
         for a in &all {
             all.iter().for_each(|b| assert_eq!(a.cmp(b), a.iter().cmp(b.iter()), "{a} and {b}"));
+        }
+    }
+
+    #[test]
+    fn a_buffer_equals_and_hashes_as_its_labels() {
+        use std::hash::{BuildHasher, RandomState};
+        let (hasher, mut buffer) = (RandomState::new(), LabelsBuffer::default());
+        let sets = [&[("a", "bc")][..], &[("ab", "c")], &[("a", "bc"), ("é", "ü")], &[]];
+        for pairs in sets {
+            buffer.fill(pairs.iter().copied());
+            assert!(buffer.to_labels().iter().eq(pairs.iter().copied()));
+            assert_eq!(hasher.hash_one(&buffer), hasher.hash_one(buffer.to_labels()));
+            assert_eq!(sets.map(|other| buffer == Labels::from_sorted(other.iter().copied())), sets.map(|other| other == pairs));
         }
     }
 

@@ -15,18 +15,21 @@ use super::binary::streamed::StreamedJoin;
 use super::block::{Block, SeriesMeta};
 use super::function::{Function, math};
 use super::labels::{is_metadata, is_unique_without_name};
-use super::parallel::SERIES_COST;
+use super::order::WantedOrder;
+use super::parallel::{SERIES_COST, only_input};
 use super::selector::SMALL_TILE_BYTES;
 use crate::ast::{AggregateOp, Span};
 use crate::budget::{Budget, Reservation};
 use crate::error::EvalError;
-use crate::eval::FastMap;
 use crate::plan::{Node, NodeId, NodeKind, RangeInput};
 use crate::source::Needs;
+use foldhash::fast::RandomState;
+use hashbrown::HashTable;
 use histogram::SumNotes;
 use model::Labels;
-use model::labels::METRIC_NAME;
+use model::labels::{LabelsBuffer, METRIC_NAME};
 use state::State;
+use std::hash::BuildHasher;
 use std::ops::Range;
 
 /// Labels of a `by` or `without` modifier.
@@ -51,22 +54,30 @@ impl Grouping<'_> {
 
     /// The labels of the group to which a series belongs.
     pub(crate) fn labels_of(&self, labels: &Labels) -> Labels {
-        if self.is_one() { Labels::empty() } else { labels.filtered(|name| self.keeps(name)) }
+        Labels::from_sorted(self.kept(labels))
     }
 
     /// Whether a series belongs to the group with the labels `group`.
     pub(crate) fn contains(&self, group: &Labels, labels: &Labels) -> bool {
-        if self.is_one() { group.is_empty() } else { labels.iter().filter(|(name, _)| self.keeps(name)).eq(group) }
+        self.kept(labels).eq(group)
     }
 
-    /// Replaces `key` with bytes that identify the group of a series.
+    /// Replaces `key` with bytes that identify the group of a series. No text has the byte that ends names and values.
     pub(crate) fn write_key(&self, labels: &Labels, key: &mut Vec<u8>) {
-        if self.is_one() { key.clear() } else { write_key(labels, |name| self.keeps(name), key) }
+        const END: u8 = 0xff;
+        key.clear();
+        for (name, value) in self.kept(labels) {
+            key.extend_from_slice(name.as_bytes());
+            key.push(END);
+            key.extend_from_slice(value.as_bytes());
+            key.push(END);
+        }
     }
 
-    /// Whether all series are of one group.
-    fn is_one(&self) -> bool {
-        !self.without && self.names.is_empty()
+    /// The labels of a series that are those of its group.
+    fn kept<'l>(&self, labels: &'l Labels) -> impl Iterator<Item = (&'l str, &'l str)> {
+        let most = if self.without { usize::MAX } else { self.names.len() };
+        labels.iter().filter(|(name, _)| self.keeps(name)).take(most)
     }
 
     /// Whether groups may differ in what names a metric.
@@ -75,26 +86,15 @@ impl Grouping<'_> {
     }
 }
 
-/// No text has the byte that ends names and values.
-fn write_key(labels: &Labels, keeps: impl Fn(&str) -> bool, key: &mut Vec<u8>) {
-    const END: u8 = 0xff;
-    key.clear();
-    for (name, value) in labels.iter().filter(|(name, _)| keeps(name)) {
-        key.extend_from_slice(name.as_bytes());
-        key.push(END);
-        key.extend_from_slice(value.as_bytes());
-        key.push(END);
-    }
-}
-
-/// Numbers groups in the order in which they appear. A group is looked for by its labels as bytes, written into a buffer that stays,
-/// so that only a new one takes memory.
+/// Numbers groups in the order in which they appear. Only a new group takes memory.
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
-    numbers: FastMap<Box<[u8]>, usize>,
-    key: Vec<u8>,
-    /// Key and number of the group that was asked for last: neighbours are often of one group.
-    last: (Vec<u8>, usize),
+    /// The hash of the labels of each group, and its number.
+    numbers: HashTable<(u64, usize)>,
+    hasher: RandomState,
+    wanted: LabelsBuffer,
+    /// The group that was asked for last: neighbours are often of one group.
+    last: usize,
     /// Meta data of each group.
     pub(crate) metas: Vec<SeriesMeta>,
 }
@@ -102,28 +102,31 @@ pub(crate) struct Groups {
 impl Groups {
     /// The number of the group with these labels; `drop_name` if the name of any of its series goes away.
     pub(crate) fn number(&mut self, labels: Labels, drop_name: bool) -> usize {
-        write_key(&labels, |_| true, &mut self.key);
-        self.find(drop_name, || labels)
+        let hash = self.hasher.hash_one(&labels);
+        let number = self.find(hash, |known| *known == labels).unwrap_or_else(|| self.add(hash, labels));
+        self.metas[number].drop_name |= drop_name;
+        number
     }
 
     /// The number of the group to which a series with these labels belongs.
     pub(crate) fn number_of(&mut self, labels: &Labels, grouping: Grouping<'_>, drop_name: bool) -> usize {
-        grouping.write_key(labels, &mut self.key);
-        self.find(drop_name, || grouping.labels_of(labels))
+        self.wanted.fill(grouping.kept(labels));
+        if !self.metas.get(self.last).is_some_and(|last| self.wanted == last.labels) {
+            let hash = self.hasher.hash_one(&self.wanted);
+            self.last = self.find(hash, |known| self.wanted == *known).unwrap_or_else(|| self.add(hash, self.wanted.to_labels()));
+        }
+        self.metas[self.last].drop_name |= drop_name;
+        self.last
     }
 
-    fn find(&mut self, drop_name: bool, labels: impl FnOnce() -> Labels) -> usize {
-        if self.last.0 != self.key || self.metas.is_empty() {
-            let number = self.numbers.get(&self.key[..]).copied().unwrap_or_else(|| {
-                self.numbers.insert(self.key.clone().into_boxed_slice(), self.metas.len());
-                self.metas.push(SeriesMeta { labels: labels(), drop_name: false });
-                self.metas.len() - 1
-            });
-            std::mem::swap(&mut self.last.0, &mut self.key);
-            self.last.1 = number;
-        }
-        let number = self.last.1;
-        self.metas[number].drop_name |= drop_name;
+    fn find(&self, hash: u64, is_wanted: impl Fn(&Labels) -> bool) -> Option<usize> {
+        self.numbers.find(hash, |(known, number)| *known == hash && is_wanted(&self.metas[*number].labels)).map(|(_, number)| *number)
+    }
+
+    fn add(&mut self, hash: u64, labels: Labels) -> usize {
+        let number = self.metas.len();
+        self.numbers.insert_unique(hash, (hash, number), |(hash, _)| *hash);
+        self.metas.push(SeriesMeta { labels, drop_name: false });
         number
     }
 
@@ -162,7 +165,10 @@ pub(crate) fn evaluate<'p>(evaluator: &mut Evaluator<'p>, node: &'p Node) -> Res
             let label = param.map(|param| evaluator.string(param)).unwrap_or_default();
             count_values::evaluate(evaluator, *input, &label, grouping)
         }
-        _ => partial(evaluator, node)?.finish(evaluator, node),
+        _ => {
+            let order = evaluator.wanted_order(node);
+            partial(evaluator, node)?.finish(evaluator, node, order)
+        }
     }
 }
 
@@ -177,7 +183,7 @@ fn parameter(evaluator: &mut Evaluator<'_>, param: Option<NodeId>) -> Result<Vec
     param.map_or_else(|| Ok(Vec::new()), |param| evaluator.scalar(param))
 }
 
-/// What a group takes beside its state and its labels: its key and its place in the table.
+/// What a group takes beside its state and its labels: its place in the table.
 const GROUP_BYTES: usize = size_of::<SeriesMeta>() + size_of::<State>() + 128;
 
 /// The groups of an aggregation and their states.
@@ -259,16 +265,16 @@ impl Partial {
         (self.groups.metas.split_off(at), self.states.split_off(at))
     }
 
-    /// The results of the aggregation `node`, groups in the order of their labels or, if the input is ordered, of their first series.
+    /// The results of the aggregation `node`. Their usual order is that of their labels or, if the input is ordered, of their first series.
     ///
     /// # Errors
     /// There is no room for them beside the states.
-    pub(crate) fn finish(self, evaluator: &mut Evaluator<'_>, node: &Node) -> Result<Block, EvalError> {
+    pub(crate) fn finish(self, evaluator: &mut Evaluator<'_>, node: &Node, order: WantedOrder) -> Result<Block, EvalError> {
         let NodeKind::Aggregate { op, input, .. } = &node.kind else { unreachable!("called for aggregations only") };
         let mut result = Block::reserved(node.grid.steps, self.states.iter().map(State::extent), evaluator.budget)?;
         let mut groups: Vec<(SeriesMeta, State)> = self.groups.metas.into_iter().zip(self.states).collect();
-        if !evaluator.is_ordered(*input) {
-            groups.sort_by(|(a, _), (b, _)| a.labels.cmp(&b.labels));
+        if order == WantedOrder::Usual && !evaluator.is_ordered(*input) {
+            groups.sort_unstable_by(|(a, _), (b, _)| a.labels.cmp(&b.labels));
         }
         let mut notes = SumNotes::default();
         for (meta, state) in groups {
@@ -306,6 +312,7 @@ pub(crate) fn partial<'p>(evaluator: &mut Evaluator<'p>, node: &'p Node) -> Resu
     announce_needs(evaluator, node);
     let tile_bytes = std::mem::replace(&mut evaluator.tile_bytes, SMALL_TILE_BYTES);
     let outcome = evaluator.fold_input(input, |evaluator, partial: &mut Partial| {
+        evaluator.any_order = Some(input).filter(|input| !evaluator.is_ordered(*input));
         evaluator.stream(input, &mut |evaluator, block| {
             partial.add(adding, &block, 0..block.len(), evaluator.budget)?;
             if block.has_histograms() {
@@ -358,7 +365,10 @@ pub(crate) fn announce_needs(evaluator: &mut Evaluator<'_>, node: &Node) {
     let reads_names = Grouping { names: grouping, without: *without }.reads_names();
     evaluator.names_unread = (loses_name(evaluator, *input) && !reads_names).then_some(*input);
     let kind = &evaluator.node(*input).kind;
-    let is_next_to_selector = match kind {
+    // A comparison with a number reads no labels.
+    let is_filter = matches!(kind, NodeKind::Binary { op, return_bool: false, .. } if op.is_comparison());
+    let compared = only_input(evaluator.plan, *input).filter(|_| is_filter).map(|inner| &evaluator.node(inner).kind);
+    let is_next_to_selector = match compared.unwrap_or(kind) {
         NodeKind::Vector { .. } => true,
         NodeKind::Call { function: Function::Range(function), args } => {
             let range = args[function.range_argument()];

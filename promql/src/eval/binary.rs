@@ -111,12 +111,14 @@ pub(crate) fn stream<'p>(evaluator: &mut Evaluator<'p>, id: NodeId, sink: Sink<'
         (false, true, _) => with_scalar(evaluator, operation, node.span, *left, *right, false, sink),
         (true, false, _) => with_scalar(evaluator, operation, node.span, *right, *left, true, sink),
         (false, false, Some(by)) => {
-            let any_order = evaluator.any_order == Some(id) && !op.is_set();
+            let any_order = evaluator.any_order == Some(id);
+            // Otherwise series of the other side are only looked up.
+            let appends = *op == BinaryOp::Or || by.fill_left.is_some();
             let many = if by.cardinality == Cardinality::OneToMany { *right } else { *left };
             let mut side = |side: NodeId| match evaluator.is_ordered(id) {
                 true => evaluator.vector_in_order(side).map(|block| vec![block]),
                 false => {
-                    evaluator.any_order = (any_order && side == many).then_some(side);
+                    evaluator.any_order = (any_order || (side != many && !appends)).then_some(side);
                     evaluator.blocks(side)
                 }
             };

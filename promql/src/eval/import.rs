@@ -40,7 +40,7 @@ impl<'p> Evaluator<'p> {
             }
             Import::Rows { blocks, merge } => stream_rows(self, node, blocks, merge, sink),
             Import::States(partial) => {
-                let block = partial.finish(self, node)?;
+                let block = partial.finish(self, node, self.wanted_order(node))?;
                 sink(self, block)
             }
         }

@@ -8,7 +8,7 @@ use crate::plan::{NodeId, NodeKind, Plan};
 use crate::source::Select;
 use model::labels::METRIC_NAME;
 use model::{Labels, MatchOp};
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::hash::BuildHasher;
 use std::sync::Arc;
 
 /// Labels that describe a metric rather than a series.
@@ -72,7 +72,7 @@ pub(crate) fn differ_in_type<'a>(labels: impl Iterator<Item = &'a Labels>) -> bo
 
 /// Returns a hash for [`are_distinct`].
 pub(crate) fn hash_of(labels: &Labels) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::default().hash_one(labels)
+    foldhash::quality::FixedState::default().hash_one(labels)
 }
 
 /// Returns whether no number occurs twice. Distinct hashes prove distinct labels; callers compare the labels themselves otherwise.

@@ -45,7 +45,19 @@ fn has_order(kind: &NodeKind, is_ordered: impl Fn(&NodeId) -> bool) -> bool {
     }
 }
 
+/// The order in which a consumer needs the series of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WantedOrder {
+    Usual,
+    Any,
+}
+
 impl Evaluator<'_> {
+    /// Returns what the consumer of `node` has announced. It must be called before the inputs of `node` are evaluated.
+    pub(crate) fn wanted_order(&self, node: &Node) -> WantedOrder {
+        if self.any_order.is_some_and(|id| std::ptr::eq(self.node(id), node)) { WantedOrder::Any } else { WantedOrder::Usual }
+    }
+
     /// Whether the order of the series of a node is part of its value.
     pub(crate) fn is_ordered(&self, id: NodeId) -> bool {
         self.ordered[id.0 as usize]

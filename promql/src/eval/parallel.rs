@@ -274,7 +274,7 @@ impl<'p> Evaluator<'p> {
 }
 
 /// Returns the input of an operator that maps each series to at most one, without comparing it with others.
-fn only_input(plan: &Plan, id: NodeId) -> Option<NodeId> {
+pub(super) fn only_input(plan: &Plan, id: NodeId) -> Option<NodeId> {
     use Function as F;
     let kind = &plan.node(id).kind;
     let (input, keeps_name) = match kind {

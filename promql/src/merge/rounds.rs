@@ -191,7 +191,11 @@ impl Rounds {
         let mut plan = self.distributed.root.clone();
         let (one, steps) = (plan.root, plan.node(plan.root).grid.steps);
         let gather = std::mem::replace(&mut self.gather, Gather::new(&self.distributed, &self.budget));
-        let ((block, seen), beside) = match gather.evaluate(&self.distributed, |root| root.on_grid(steps, |root| root.vector(one))) {
+        let evaluated = gather.evaluate(&self.distributed, |root| {
+            root.any_order = Some(one);
+            root.on_grid(steps, |root| root.vector(one))
+        });
+        let ((block, seen), beside) = match evaluated {
             Ok(evaluated) => evaluated,
             Err(error) if error.is_interruption() => return Err(error),
             Err(_) => return Ok(plan),

@@ -6,7 +6,7 @@ use crate::ast::{AggregateOp, Span};
 use crate::error::EvalError;
 use crate::eval::Evaluator;
 use crate::eval::block::{Block, hull, set_bits};
-use crate::eval::order;
+use crate::eval::order::{self, WantedOrder};
 use crate::plan::{Node, NodeId};
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -20,32 +20,38 @@ pub(super) fn evaluate(
     k: &[f64],
     grouping: Grouping<'_>,
 ) -> Result<Block, EvalError> {
-    if evaluator.is_ordered(input) {
+    let ranking = Ranking { node, op, k, grouping, is_input_ordered: evaluator.is_ordered(input), order: evaluator.wanted_order(node) };
+    if ranking.is_input_ordered {
         let block = evaluator.vector_in_order(input)?;
-        return choose(evaluator, node, op, block, true, k, grouping);
+        return choose(evaluator, ranking, block);
     }
     // The best of all series are among the best of their part.
     let best = evaluator.fold_input(input, |evaluator, best: &mut Vec<Block>| {
         evaluator.any_order = Some(input);
         let block = Block::concat(k.len(), evaluator.blocks(input)?);
-        best.push(choose(evaluator, node, op, block, false, k, grouping)?.hold(evaluator.budget)?);
+        best.push(choose(evaluator, ranking, block)?.hold(evaluator.budget)?);
         Ok(())
     })?;
     let best: Vec<Block> = best.into_iter().flatten().collect();
     let (is_final, block) = (best.len() == 1, Block::concat(k.len(), best));
-    if is_final { Ok(block) } else { choose(evaluator, node, op, block, false, k, grouping) }
+    if is_final { Ok(block) } else { choose(evaluator, ranking, block) }
 }
 
-/// Returns the best series of a block, whose rows are in the order of the input if `is_ordered`.
-fn choose(
-    evaluator: &mut Evaluator<'_>,
-    node: &Node,
+/// What is to be chosen.
+#[derive(Clone, Copy)]
+struct Ranking<'a> {
+    node: &'a Node,
     op: AggregateOp,
-    mut block: Block,
-    is_ordered: bool,
-    k: &[f64],
-    grouping: Grouping<'_>,
-) -> Result<Block, EvalError> {
+    k: &'a [f64],
+    grouping: Grouping<'a>,
+    /// Whether the rows are in the order of an ordered input.
+    is_input_ordered: bool,
+    order: WantedOrder,
+}
+
+/// Returns the best series of a block.
+fn choose(evaluator: &mut Evaluator<'_>, ranking: Ranking<'_>, mut block: Block) -> Result<Block, EvalError> {
+    let Ranking { node, op, k, grouping, is_input_ordered: is_ordered, order: wanted_order } = ranking;
     let limits = limits(k)?;
     if limits.iter().all(|k| *k == 0) {
         return Ok(Block::new(block.steps()));
@@ -58,6 +64,12 @@ fn choose(
     }
     let mut groups = Groups::default();
     let numbers = groups.of_block(&block, grouping);
+    if wanted_order == WantedOrder::Any && groups.len() == block.len() && limits.iter().all(|k| *k > 0) {
+        // Each series is the best of its group. Rules write this to make one side of a join unique.
+        let has_value: Vec<bool> = (0..block.len()).map(|row| !block.row(row).is_empty()).collect();
+        block.retain(&has_value);
+        return Ok(block);
+    }
     let cells = Cells::of(&block, &numbers, groups.len());
     let per_cell = limits.iter().max().map_or(0, |k| trim_length(*k));
     let candidates = block.extents().map(|extent| extent.len()).sum::<usize>().min(cells.count.saturating_mul(per_cell));

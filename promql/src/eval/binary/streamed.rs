@@ -76,6 +76,7 @@ impl<'p> StreamedJoin<'p> {
             let side = known.side(grid.steps, self.by, self.operation.op.is_set(), evaluator.budget)?;
             return self.fold_with(evaluator, &side, add)?.ok_or(UNDECIDED).map(Some);
         }
+        evaluator.any_order = Some(self.one);
         let one = match evaluator.vector(self.one) {
             Ok(one) => one,
             Err(error) => {
