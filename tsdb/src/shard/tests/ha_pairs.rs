@@ -140,6 +140,24 @@ fn c10_a_lagging_replica_and_a_rare_job_are_not_unmatched() {
 }
 
 #[test]
+fn c10_any_replica_of_any_operator_shard_fills_the_time_before_a_new_series_once() {
+    let replicas = ["k8s-0", "k8s-1", "k8s-shard-1-0", "k8s-shard-1-1"];
+    // The elected replica, or one of the other shard, begins the series.
+    for (first, late) in [0, 2].into_iter().flat_map(|first| (1..4).filter(move |late| *late != first).map(move |late| (first, late))) {
+        let mut workspace = HaWorkspace::new(RulesVersion::V7, &[]);
+        workspace.apply_to_all(&entry::set_ha_keep_unmatched(true));
+        let now_ms = 20 * SCRAPE;
+        workspace.scrape(replicas[0], now_ms, 0..1);
+        assert_eq!(workspace.scrape(replicas[first], now_ms, 1..2), 1);
+        let mut backlog = |replica: usize, offset_ms: i64| -> u32 {
+            let times = (0..19).map(|n| T0 + n * SCRAPE + offset_ms);
+            times.map(|t| workspace.write(replicas[replica], T0 + now_ms, 1..2, counter(t, t))).sum()
+        };
+        assert_eq!([backlog(late, 7000), backlog(first, 0), backlog(late, 1000)], [19, 0, 0], "{first} and {late}");
+    }
+}
+
+#[test]
 fn the_entries_for_ha_replicas_are_frozen_and_checked() {
     assert_eq!(entry::set_ha_keep_unmatched(true)[..], [2, 27, 1]);
     let mut workspace = HaWorkspace::new(RulesVersion::V5, &[]);

@@ -48,8 +48,8 @@ impl HaSender {
     pub(super) fn of(state: &Replicated, twin: Twin<'_>, replica: u64, role: HaRole) -> Option<Self> {
         let times = state.elections.times(twin.cluster).filter(|_| state.rules_version >= RulesVersion::V5)?;
         let handover = state.handovers.latest(twin.cluster);
-        let deposed_by =
-            if role == HaRole::Claiming { HandoverIndexes::default() } else { state.handovers.deposing(twin.cluster, replica) };
+        let fills_gaps = role != HaRole::Claiming || state.rules_version >= RulesVersion::V7;
+        let deposed_by = if fills_gaps { state.handovers.deposing(twin.cluster, replica) } else { HandoverIndexes::default() };
         let is_examined = match role {
             HaRole::Elected => times.failover_ms.is_some() || !state.kept.is_empty() || handover.is_some(),
             HaRole::Standby => state.kept.has_owner(replica) || deposed_by[0].is_some(),
@@ -100,12 +100,16 @@ impl Writer<'_> {
         let newest = known_newest(state, line).filter(|(newest_ms, _)| *newest_ms >= state.known_from_ms());
         let t = sample.timestamp_ms;
         let owner = state.kept.owner(series.sid, sender.replica);
-        let offer = SeriesOffer { head, slot, sid: series.sid, placement: series.placement, newest, sample };
-        if sender.handover.is_some() && owner != SeriesOwner::Sender {
-            if owner == SeriesOwner::Elected && self.takes_backlog(state, sender, offer)? {
+        let offer = SeriesOffer { head, slot, sid: series.sid, placement: series.placement, owner, newest, sample };
+        // The series of a standby have gaps too, from version 7 of the write rules on.
+        let joins_standbys = sender.role != HaRole::Elected && state.rules_version >= RulesVersion::V7;
+        if sender.handover.is_some() {
+            let may_fill = owner == SeriesOwner::Elected || (owner == SeriesOwner::Other && joins_standbys);
+            if may_fill && self.takes_backlog(state, sender, offer)? {
                 return Ok(false);
             }
-            if self.meets_backlog(state, sender, offer)? {
+            let may_end_gap = if owner == SeriesOwner::Sender { joins_standbys } else { sender.role == HaRole::Elected };
+            if may_end_gap && self.meets_backlog(state, sender, offer)? {
                 return Ok(self.count_deduplicated(true, sample.content));
             }
         }

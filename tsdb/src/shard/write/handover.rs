@@ -5,10 +5,11 @@
 
 use super::Writer;
 use super::ha::{HaRole, HaSender, OfferedSample};
+use crate::entry::RulesVersion;
 use crate::head::Head;
 use crate::shard::apply::Fault;
 use crate::shard::judge::Newest;
-use crate::state::{Replicated, SeriesGap};
+use crate::state::{Replicated, SeriesGap, SeriesOwner};
 use model::Timestamp;
 use model::planted::{self, Bug};
 use std::sync::Arc;
@@ -41,6 +42,7 @@ pub(super) struct SeriesOffer<'h> {
     pub(super) slot: u32,
     pub(super) sid: u32,
     pub(super) placement: u64,
+    pub(super) owner: SeriesOwner,
     pub(super) newest: Newest,
     pub(super) sample: OfferedSample,
 }
@@ -55,7 +57,8 @@ impl Writer<'_> {
         let found = deposed_by.find_map(|at| match state.handovers.0[at].gaps.get(&offer.sid) {
             Some(gap) => (gap.after_ms < t && t < gap.before_ms).then_some((at, Some(*gap))),
             None => {
-                let appends = Some(at) == sender.handover && sender.precedes_handover(state, t);
+                let is_continued = offer.owner == SeriesOwner::Elected && sender.role != HaRole::Claiming;
+                let appends = is_continued && Some(at) == sender.handover && sender.precedes_handover(state, t);
                 (appends && !sender.conflicts(offer.newest, offer.sample)).then_some((at, None))
             }
         });
@@ -75,9 +78,9 @@ impl Writer<'_> {
         Ok(true)
     }
 
-    /// Returns whether a sample of the elected replica conflicts with those of the deposed one. Otherwise it may end a gap.
+    /// Returns whether a sample of the series' successor conflicts with those of the deposed replica. Otherwise it may end a gap.
     pub(super) fn meets_backlog(&mut self, state: &Replicated, sender: HaSender, offer: SeriesOffer<'_>) -> Result<bool, Fault> {
-        let Some(handover) = sender.handover.filter(|_| sender.role == HaRole::Elected) else { return Ok(false) };
+        let Some(handover) = sender.handover else { return Ok(false) };
         let t = offer.sample.timestamp_ms;
         let newest_ms = offer.newest.map_or(SeriesGap::NO_SAMPLE_MS, |(newest_ms, _)| newest_ms);
         let open = &state.handovers.0[handover];
@@ -85,9 +88,9 @@ impl Writer<'_> {
             return Ok(false);
         }
         let (after_ms, last) = match open.gaps.get(&offer.sid) {
-            None => (newest_ms, offer.newest),
+            None if sender.role == HaRole::Elected => (newest_ms, offer.newest),
             Some(gap) if t < gap.before_ms => (gap.after_ms, self.stored_near(state, sender, offer, gap.after_ms)?),
-            Some(_) => return Ok(false),
+            _ => return Ok(false),
         };
         self.gap_change = Some(GapChange { handover, gap: Some(SeriesGap { after_ms, before_ms: t }), is_backlog: false });
         Ok(sender.conflicts(last, offer.sample))
@@ -96,7 +99,8 @@ impl Writer<'_> {
     /// Returns whether the handovers allow the first sample of a series.
     pub(super) fn may_begin_series(&mut self, state: &Replicated, sender: HaSender, placement: u64, t: Timestamp) -> bool {
         self.gap_change = match sender.role {
-            HaRole::Elected => {
+            HaRole::Claiming if state.rules_version < RulesVersion::V7 => None,
+            HaRole::Elected | HaRole::Claiming => {
                 let gap = Some(SeriesGap { after_ms: SeriesGap::NO_SAMPLE_MS, before_ms: t });
                 let recent = sender.handover.filter(|at| t < state.handovers.0[*at].until_ms.saturating_add(NEW_SERIES_MS));
                 recent.map(|handover| GapChange { handover, gap, is_backlog: false })
@@ -108,7 +112,6 @@ impl Writer<'_> {
                 }
                 sender.handover.map(|handover| GapChange { handover, gap: None, is_backlog })
             }
-            HaRole::Claiming => None,
         };
         true
     }
