@@ -85,6 +85,9 @@ async fn by_default_deltas_have_rates_whatever_their_starts_and_cumulative_serie
     let totals: Vec<Value> = (1..=4).map(|n| point(t - 60_000, t - 60_000 + n * INTERVAL_MS, json!({"asInt": 30 * n}))).collect();
     let mut switched = metric("switched", "sum", &totals);
     switched["sum"]["aggregationTemporality"] = json!(2);
+    let mut continued = metric("continued", "sum", &[point(t - 3_600_000, t, json!({"asInt": 7200}))]);
+    continued["sum"]["aggregationTemporality"] = json!(2);
+    metrics.extend([metric("continued", "sum", &points(t - 60_000, |time_ms| time_ms - INTERVAL_MS, &thirty)), continued]);
     metrics.extend([metric("switched", "sum", &points(t - 60_000, |time_ms| time_ms - INTERVAL_MS, &thirty)), switched]);
     for _ in 0..2 {
         assert_eq!(export(caller, id, &metrics).await, json!({}));
@@ -94,6 +97,7 @@ async fn by_default_deltas_have_rates_whatever_their_starts_and_cumulative_serie
         assert_eq!(value(caller, id, &format!("rate({name}_total[5m])"), t).await, (2.0, false), "{name}");
     }
     assert_eq!(value(caller, id, "rate(switched_total[5m])", t).await, (2.0, false));
+    assert!(value(caller, id, "rate(continued_total[5m])", t).await.1, "the overlap has no warning");
     assert_eq!(value(caller, id, "increase(single_total[5m])", t).await, (5.0, false));
     assert_eq!(value(caller, id, "increase(cumulative_total[5m])", t).await, (0.0, false));
     assert_eq!(caller.data(&shared.path("api/v1/features")).await["promql"]["use_start_timestamps"], false);

@@ -26,7 +26,9 @@ impl Starts {
         match delta_start_ms {
             Some(start_ms) => start_ms.max(previous_ms),
             None if self.of_cumulative => stored_ms,
-            // A sender that changes to cumulative samples counts from zero.
+            // A total that began earlier includes deltas that were counted, which gives a warning.
+            None if follows_delta && (1..previous_ms).contains(&stored_ms) => stored_ms,
+            // Otherwise a sender that changes to cumulative samples counts from zero.
             None if follows_delta => previous_ms,
             None => 0,
         }
