@@ -12,6 +12,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 const ROWS_BYTES_MIN: usize = 16 << 10;
+/// The most for rows whose size is a guess. A small node would refuse a larger guess for a request that fits.
+const GUESSED_ROWS_BYTES_MAX: usize = 96 << 20;
 /// What one request may take on any node. It holds the largest OTLP request.
 const REQUEST_BYTES_MIN: usize = 256 << 20;
 /// How long a write that exceeds its pool waits for the process to have that much free memory.
@@ -49,7 +51,8 @@ impl Reservation {
             return Ok(());
         }
         let refusal = WriteError::NoFreeMemory { bytes: excess_bytes, retry_after: RETRY_AFTER };
-        if !self.excess.try_set(self.excess.bytes() + excess_bytes, 0) {
+        // A claim that has shrunk and grows again takes its earlier excess again.
+        if !self.excess.try_set((self.excess.bytes() + excess_bytes).min(bytes as u64), 0) {
             return Err(refusal);
         }
         let mut free_bytes = self.free_memory_bytes.clone();
@@ -69,14 +72,14 @@ pub(super) struct SplitBudget {
 }
 
 impl SplitBudget {
-    /// Returns a budget that suffices for ordinary series, even if all are new. `storage_bytes` is `--storage.memory`.
+    /// Returns a budget that suffices for an ordinary request, even if all its series are new. `storage_bytes` is `--storage.memory`.
     pub(super) fn first(version: Version, body: &[u8], storage_bytes: u64) -> Self {
         let request_bytes_max = usize::try_from(storage_bytes).unwrap_or(usize::MAX).saturating_mul(2).max(REQUEST_BYTES_MIN);
         // A larger body is refused before it is decompressed.
         let decoded_bytes = Some(claimed_bytes(body)).filter(|bytes| *bytes <= REMOTE_WRITE_DECODED_BYTES_MAX).unwrap_or(0);
         let expansion = if version == Version::V1 { 3 } else { 8 };
         let empty = Self { input_bytes: body.len() + decoded_bytes, rows_bytes: 0, request_bytes_max };
-        empty.with_rows((expansion * decoded_bytes).max(ROWS_BYTES_MIN))
+        empty.with_rows((expansion * decoded_bytes).clamp(ROWS_BYTES_MIN, GUESSED_ROWS_BYTES_MAX))
     }
 
     pub(super) fn total_bytes(self) -> usize {
@@ -93,7 +96,7 @@ impl SplitBudget {
         if needed_bytes > self.rows_bytes_max() || self.rows_bytes == self.rows_bytes_max() {
             return Err(DecodeError::OverBudget { needed: self.input_bytes + needed_bytes, limit: self.request_bytes_max });
         }
-        Ok(self.with_rows((needed_bytes + needed_bytes / 3).max(2 * self.rows_bytes)))
+        Ok(self.with_rows((needed_bytes + needed_bytes / 3).max((2 * self.rows_bytes).min(GUESSED_ROWS_BYTES_MAX))))
     }
 
     fn with_rows(self, bytes: usize) -> Self {
