@@ -97,7 +97,7 @@ async fn by_default_deltas_have_rates_whatever_their_starts_and_cumulative_serie
         assert_eq!(value(caller, id, &format!("rate({name}_total[5m])"), t).await, (2.0, false), "{name}");
     }
     assert_eq!(value(caller, id, "rate(switched_total[5m])", t).await, (2.0, false));
-    assert!(value(caller, id, "rate(continued_total[5m])", t).await.1, "the overlap has no warning");
+    assert_eq!(value(caller, id, "increase(continued_total[5m])", t).await, (473.7, false), "the total includes the deltas");
     assert_eq!(value(caller, id, "increase(single_total[5m])", t).await, (5.0, false));
     assert_eq!(value(caller, id, "increase(cumulative_total[5m])", t).await, (0.0, false));
     assert_eq!(caller.data(&shared.path("api/v1/features")).await["promql"]["use_start_timestamps"], false);

@@ -368,7 +368,7 @@ pub(crate) fn histograms_without_stale_markers(series: SeriesView<'_>, with_star
     if series.histograms.iter().all(|h| is_kept(&h) && (h.start_ms == 0 || (with_starts && h.start_ms > 0))) {
         return Cow::Borrowed(series.histograms);
     }
-    let mut starts = starts::Starts::new(with_starts);
+    let mut starts = starts::Starts::new(with_starts, series.histograms.iter().map(|h| (h.start_ms, h.timestamp_ms)));
     series
         .histograms
         .iter()

@@ -1,5 +1,6 @@
 //! Integration tests of the engine.
 
+mod deltas;
 mod distributed;
 mod fuzzed;
 mod harness;

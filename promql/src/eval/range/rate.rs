@@ -1,6 +1,7 @@
 //! Differences over a window: `rate` and its kin, `resets`, `changes`.
 
 use super::RangeFunction;
+use super::starts::BASELINE;
 use super::window::{Layout, Samples, Windows};
 use crate::eval::block::RowMut;
 use std::ops::Range;
@@ -153,6 +154,9 @@ fn extrapolated_from_starts(samples: Samples<'_>, windows: &Windows, function: R
         let mut difference = samples.values[last] - samples.values[first];
         for at in resets[next_reset..].iter().take_while(|at| **at <= last) {
             difference += samples.values[at - 1];
+            if samples.starts[*at] == BASELINE {
+                difference -= samples.values[*at];
+            }
         }
         if edges.started_ms.is_some() {
             difference += samples.values[first];
@@ -180,6 +184,9 @@ pub(crate) fn is_change(samples: Samples<'_>, at: usize) -> bool {
 
 /// Whether start times alone show that a counter began anew between two samples, each (start time, time).
 pub(crate) fn is_start_reset(previous: (i64, i64), current: (i64, i64)) -> bool {
+    if current.0 == BASELINE {
+        return true;
+    }
     // A start time of 0 is unknown, one that is not before its sample is invalid or means unknown.
     if current.0 == 0 || current.0 >= current.1 || current.0 < previous.1 {
         return false;
@@ -191,7 +198,7 @@ pub(crate) fn is_start_reset(previous: (i64, i64), current: (i64, i64)) -> bool 
 
 /// Whether a sample, given by its start time, claims to have begun before the one before it, (start time, time), was taken.
 pub(crate) fn does_start_overlap(previous: (i64, i64), start_ms: i64) -> bool {
-    start_ms != 0 && start_ms < previous.1 && start_ms != previous.0
+    start_ms != 0 && start_ms > BASELINE && start_ms < previous.1 && start_ms != previous.0 && previous.0 != BASELINE
 }
 
 /// Indices of samples that begin anew.
@@ -273,7 +280,7 @@ pub(crate) fn instant(samples: Samples<'_>, windows: &Windows, is_rate: bool, ro
         let (previous, current) = (samples.values[last - 1], samples.values[last]);
         let mut difference = if is_rate && is_reset(samples, last) { current } else { current - previous };
         let interval_ms = samples.times[last].saturating_sub(samples.times[last - 1]);
-        if interval_ms == 0 {
+        if interval_ms == 0 || (is_rate && samples.starts.get(last) == Some(&BASELINE)) {
             return;
         }
         if is_rate {

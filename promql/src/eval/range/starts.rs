@@ -4,17 +4,26 @@ use super::window::Samples;
 use model::Timestamp;
 use model::sample::delta_start;
 
+/// The start of a total in a series that has deltas. Unlike an unknown one, it lets the next delta begin anew.
+const LONG_AGO: Timestamp = Timestamp::MIN;
+/// The start of a total that follows a delta and may include it. Only what is counted after this sample is an increase.
+pub(super) const BASELINE: Timestamp = LONG_AGO + 1;
+
 /// Goes through the samples of a series in order.
 pub(super) struct Starts {
     of_cumulative: bool,
     /// The time of the sample before. It begins above 0, because a start of 0 is unknown.
     previous_ms: Timestamp,
     follows_delta: bool,
+    /// What stands for a start that is unknown or ignored.
+    unknown_ms: Timestamp,
 }
 
 impl Starts {
-    pub(super) fn new(of_cumulative: bool) -> Self {
-        Self { of_cumulative, previous_ms: 1, follows_delta: false }
+    /// `samples` are the stored start and the time of each.
+    pub(super) fn new(of_cumulative: bool, mut samples: impl Iterator<Item = (Timestamp, Timestamp)>) -> Self {
+        let has_deltas = samples.any(|(stored_ms, timestamp_ms)| delta_start(stored_ms, timestamp_ms).is_some());
+        Self { of_cumulative, previous_ms: 1, follows_delta: false, unknown_ms: if has_deltas { LONG_AGO } else { 0 } }
     }
 
     /// Returns the start of the next sample. A delta begins no earlier than the sample before it, so it counts in full even if its sender
@@ -25,12 +34,11 @@ impl Starts {
         let follows_delta = std::mem::replace(&mut self.follows_delta, delta_start_ms.is_some());
         match delta_start_ms {
             Some(start_ms) => start_ms.max(previous_ms),
-            None if self.of_cumulative => stored_ms,
-            // A total that began earlier includes deltas that were counted, which gives a warning.
-            None if follows_delta && (1..previous_ms).contains(&stored_ms) => stored_ms,
-            // Otherwise a sender that changes to cumulative samples counts from zero.
+            None if follows_delta && !(previous_ms..timestamp_ms).contains(&stored_ms) => BASELINE,
+            None if self.of_cumulative && stored_ms != 0 => stored_ms,
+            // A sender that has restarted with cumulative samples counts from zero.
             None if follows_delta => previous_ms,
-            None => 0,
+            None => self.unknown_ms,
         }
     }
 }
@@ -40,8 +48,9 @@ pub(super) fn of_floats<'a>(samples: Samples<'a>, of_cumulative: bool, buffer: &
     if samples.starts.iter().all(|start_ms| *start_ms >= 0) {
         return if of_cumulative { samples.starts } else { &[] };
     }
-    let mut starts = Starts::new(of_cumulative);
+    let stored = samples.starts.iter().copied().zip(samples.times.iter().copied());
+    let mut starts = Starts::new(of_cumulative, stored.clone());
     buffer.clear();
-    buffer.extend(samples.starts.iter().zip(samples.times).map(|(stored_ms, time_ms)| starts.next(*stored_ms, *time_ms)));
+    buffer.extend(stored.map(|(stored_ms, time_ms)| starts.next(stored_ms, time_ms)));
     buffer
 }

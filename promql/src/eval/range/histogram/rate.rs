@@ -6,6 +6,7 @@ mod tests;
 use super::{Of, Window, aligned, has_restarted, in_order, is_histogram_reset};
 use crate::eval::block::RowMut;
 use crate::eval::range::rate::{Edges, does_start_overlap};
+use crate::eval::range::starts::BASELINE;
 use crate::eval::range::window::Samples;
 use crate::eval::range::{RangeCall, RangeFunction};
 use crate::source::HistogramSample;
@@ -174,6 +175,9 @@ impl RangeCall<'_> {
                 self.info_reconciled("addition");
             }
         }
+        for baseline in all[window.start + 1..window.end].iter().filter(|h| is_counter && h.start_ms == BASELINE) {
+            result.sub(&baseline.histogram).inspect_err(|_| self.warn_mixed_schemas()).ok()?;
+        }
         result.counter_reset_hint = CounterResetHint::Gauge;
         result.compact(0);
         Some(result)
@@ -225,6 +229,9 @@ impl RangeCall<'_> {
             }
         };
         row.clear(window.step);
+        if is_rate && current.start_ms == BASELINE {
+            return;
+        }
         let interval_ms = current.timestamp_ms.saturating_sub(previous.timestamp_ms);
         let gauges = [previous, current].into_iter().filter(|h| is_gauge(&h.histogram)).count();
         if is_rate && gauges > 0 {
