@@ -24,9 +24,10 @@ use crate::record::{Record, Value};
 use crate::store::Day;
 use crate::wire::{put_bytes, put_varint};
 use bytes::Bytes;
-use model::Timestamp;
 use model::hash::Identity;
 use model::limits::ENTRY_BYTES_TARGET;
+use model::replicas::replica_label_values;
+use model::{Labels, Timestamp};
 use std::collections::HashMap;
 
 /// Series of a batch. With the next two limits, this bounds the time for which applying a batch delays live writes.
@@ -65,6 +66,11 @@ impl HaReplica {
     #[must_use]
     pub fn cluster_id(name: &str, placement_key: u64) -> u64 {
         xxhash_rust::xxh3::xxh3_64_with_seed(name.as_bytes(), placement_key)
+    }
+
+    /// Whether a [second label](model::replicas::has_replica_label) of a series names the replica with this ID.
+    pub(crate) fn is_named_in(labels: &Labels, id: u64, placement_key: u64) -> bool {
+        replica_label_values(labels.iter()).any(|name| Self::id(name, placement_key) == id)
     }
 
     /// Whether the names of two IDs have the same number of parts. Otherwise both may name one server.

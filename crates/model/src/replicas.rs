@@ -32,8 +32,13 @@ pub fn operator_shard(replica: &str) -> Option<&str> {
 /// Whether a series has a second label that is meant to name its replica, such as `prometheus_replica`. Each replica then sends other
 /// series for the same targets. A label such as `pod` can have the name by chance, because the replicas scrape each other.
 #[must_use]
-pub fn has_replica_label<'a>(mut labels: impl Iterator<Item = (&'a str, &'a str)>, replica: &str) -> bool {
-    labels.any(|(name, value)| value == replica && name.contains("replica"))
+pub fn has_replica_label<'a>(labels: impl Iterator<Item = (&'a str, &'a str)>, replica: &str) -> bool {
+    replica_label_values(labels).any(|value| value == replica)
+}
+
+/// Returns the values that [`has_replica_label`] compares.
+pub fn replica_label_values<'a>(labels: impl Iterator<Item = (&'a str, &'a str)>) -> impl Iterator<Item = &'a str> {
+    labels.filter(|(name, _)| name.contains("replica")).map(|(_, value)| value)
 }
 
 #[cfg(test)]

@@ -79,9 +79,10 @@ async fn c10_the_backlogs_of_an_ha_pair_count_once() {
         let labels = [("__name__", "m"), ("__replica__", replica), ("cluster", "eu")];
         assert_eq!(caller.write(0, "/api/v1/write", vec![series(&labels, &scrapes(offset_ms))]).await.0, status);
         let named = [("__name__", "named"), labels[1], labels[2], ("prometheus_replica", replica)];
-        caller.write(0, "/api/v1/write", vec![series(&named, &scrapes(offset_ms))]).await;
+        assert_eq!(caller.write(0, "/api/v1/write", vec![series(&named, &scrapes(offset_ms))]).await.0, status);
     }
     assert_eq!(stored(caller, "m", now).await, scrapes(0));
+    assert_eq!(stored(caller, "named", now).await, scrapes(0));
     assert_eq!(caller.result(0, "count(named) > 1", now - 5 * HOUR_MS).await, json!([]));
 }
 

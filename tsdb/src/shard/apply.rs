@@ -1,6 +1,6 @@
 //! Applying entries.
 
-use super::election::has_other_targets;
+use super::election::{has_other_targets, note_repeated};
 use super::write::{HaRole, Writer, Written};
 use super::{Shard, SinceCheckpoint};
 use crate::entry::{Entry, EntryError, EntryPart, Origin, Parts, RulesVersion, Twin, expand};
@@ -335,6 +335,9 @@ impl Shard {
         let Written { mut verdict, shortest_distance_ms, newest_ms } =
             writer.with_admission(rejected, continuing).write(replicated, rows, &metadata)?;
         if let Origin::Twin(Twin { cluster, .. }) = origin {
+            if is_taken && verdict.deduplicated > 0 {
+                note_repeated(replicated, cluster);
+            }
             if let Some(distance_ms) = shortest_distance_ms.filter(|_| is_taken && replicated.rules_version >= RulesVersion::V2) {
                 replicated.elections.measure(replicated.time_ms, cluster, distance_ms);
             }

@@ -5,9 +5,10 @@ use crate::entry::{EntryPart, InheritElections, RulesVersion, Twin};
 use crate::error::Corruption;
 use crate::import::HaReplica;
 use crate::metrics;
-use crate::state::{Heard, Replicated};
+use crate::state::{ElectionTimes, Heard, Replicated, SeriesGap};
 use model::Timestamp;
 use model::replicas::operator_shard;
+use std::sync::Arc;
 
 /// How long the election of a silent cluster is kept. Its replicas need it to join their backlogs when they return.
 const ELECTION_KEPT_MS: i64 = 7 * 86_400_000;
@@ -37,6 +38,7 @@ impl Shard {
         let rival = elected(state, twin.cluster).filter(|elected| *elected != HaReplica::id(twin.replica, state.map.placement_key));
         let newest_ms = if rival.is_some() && part.left_out.is_none() { newest_in(part, state.accepted_until_ms())? } else { None };
         let resumed_ms = if rival.is_none() { resumption(state, twin.cluster, part)? } else { None };
+        let covered_ms = covered_ms(state, twin.cluster, rival);
         allow_clusters(state);
         let mut heard = state.elections.hear(now_ms, twin);
         let overtakes = |newest_ms| state.elections.times(twin.cluster).is_some_and(|times| times.is_overtaken(now_ms, newest_ms));
@@ -47,11 +49,11 @@ impl Shard {
             metrics::count_election(self.store().identity().workspace.as_str());
             if rival.is_some() {
                 // After a restart, entry time can be behind the samples.
-                hand_over(state, twin.cluster, rival, now_ms.max(newest_ms.unwrap_or(now_ms)));
+                hand_over(state, twin.cluster, rival, covered_ms, now_ms.max(newest_ms.unwrap_or(now_ms)));
             }
         }
         if let Some(resumed_ms) = resumed_ms.filter(|_| heard != Heard::NoRoom) {
-            hand_over(state, twin.cluster, None, resumed_ms);
+            hand_over(state, twin.cluster, None, covered_ms, resumed_ms);
         }
         self.told.elections(state, twin.cluster);
         Ok(heard != Heard::PassedOver)
@@ -69,12 +71,13 @@ impl Shard {
         let InheritElections { time_ms, cluster, elections } = entry;
         let now_ms = time_ms.max(state.time_ms);
         let before = elected(state, cluster);
+        let covered_ms = covered_ms(state, cluster, before);
         allow_clusters(state);
         elections.into_iter().for_each(|election| state.elections.inherit(now_ms, cluster, election));
         if elected(state, cluster) != before {
             let began_ms = state.elections.times(cluster).and_then(|times| times.began_ms);
             if let Some(until_ms) = before.map(|_| now_ms).or(began_ms) {
-                hand_over(state, cluster, before, until_ms);
+                hand_over(state, cluster, before, covered_ms, until_ms);
             }
         }
         self.told.elections(state, cluster);
@@ -84,15 +87,40 @@ impl Shard {
 /// Returns the oldest sample of a part that begins a cluster, or with which the elected replica skips time, as after a restart during an
 /// outage. The backlog of any standby may fill the time before it.
 fn resumption(state: &Replicated, cluster: &str, part: &EntryPart<'_>) -> Result<Option<Timestamp>, Corruption> {
-    let skipped_from_ms = match state.elections.times(cluster) {
-        _ if state.rules_version < RulesVersion::V7 => None,
-        Some(times) => times.progress_ms.max(times.began_ms).map(|ms| ms.saturating_add(SKIPPED_MS_MIN.max(2 * times.timeout_ms))),
-        None => Some(Timestamp::MIN),
-    };
-    let Some(skipped_from_ms) = skipped_from_ms.filter(|from_ms| *from_ms < state.time_ms) else { return Ok(None) };
+    let Some(skipped_from_ms) = skipped_from_ms(state, cluster) else { return Ok(None) };
     let mut oldest_ms = Timestamp::MAX;
     part.rows.for_each_timestamp(|t| oldest_ms = oldest_ms.min(t))?;
     Ok((skipped_from_ms < oldest_ms && oldest_ms <= state.accepted_until_ms()).then_some(oldest_ms))
+}
+
+/// Returns the time after which a sample of the elected replica skips time, unless that is in the future.
+fn skipped_from_ms(state: &Replicated, cluster: &str) -> Option<Timestamp> {
+    let of_times =
+        |times: ElectionTimes| Some(times.progress_ms.max(times.began_ms)?.saturating_add(SKIPPED_MS_MIN.max(2 * times.timeout_ms)));
+    let from_ms = state.elections.times(cluster).and_then(of_times).unwrap_or(Timestamp::MIN);
+    (state.rules_version >= RulesVersion::V7 && from_ms < state.time_ms).then_some(from_ms)
+}
+
+/// Records that the elected replica of `cluster` has imported a backlog from `first_ms` to `last_ms` into the series `sid`.
+pub(super) fn note_backlog(state: &mut Replicated, cluster: &str, sid: u32, (first_ms, last_ms): (Timestamp, Timestamp)) {
+    if skipped_from_ms(state, cluster).is_some_and(|from_ms| from_ms < first_ms) {
+        // A handover at the time of the samples would expire at once. Its gaps end it.
+        hand_over(state, cluster, None, covered_ms(state, cluster, None), state.time_ms);
+    }
+    if let Some(at) = state.handovers.latest(cluster).filter(|at| !state.handovers.0[*at].gaps.contains_key(&sid)) {
+        let gap = SeriesGap { after_ms: SeriesGap::NO_SAMPLE_MS, before_ms: first_ms };
+        Arc::make_mut(&mut state.handovers.0[at].gaps).insert(sid, gap);
+    }
+    state.elections.cover(cluster, last_ms);
+}
+
+/// Records that the elected replica of `cluster` has sent samples that its predecessor covers. If it has stored none yet, its backlog
+/// begins before the failover, and leaves no time to the predecessor.
+pub(super) fn note_repeated(state: &mut Replicated, cluster: &str) {
+    let latest = state.handovers.latest(cluster).filter(|_| state.rules_version >= RulesVersion::V7);
+    if let Some(handover) = latest.map(|at| &mut state.handovers.0[at]).filter(|handover| handover.gaps.is_empty()) {
+        handover.covered_ms = Some(handover.until_ms);
+    }
 }
 
 /// Whether a standby belongs to another shard of the Prometheus Operator than the elected replica, and has no gap of that one to fill.
@@ -119,11 +147,17 @@ fn elected(state: &Replicated, cluster: &str) -> Option<u64> {
     Some(HaReplica::id(replica, state.map.placement_key))
 }
 
-fn hand_over(state: &mut Replicated, cluster: &str, deposed: Option<u64>, until_ms: Timestamp) {
+/// Returns the newest sample of the replicas that cannot fill a handover from `deposed`, which is about to begin.
+fn covered_ms(state: &Replicated, cluster: &str, deposed: Option<u64>) -> Option<Timestamp> {
+    let times = state.elections.times(cluster).filter(|_| state.rules_version >= RulesVersion::V7)?;
+    if deposed.is_some() { times.failover_ms } else { times.progress_ms }
+}
+
+fn hand_over(state: &mut Replicated, cluster: &str, deposed: Option<u64>, covered_ms: Option<Timestamp>, until_ms: Timestamp) {
     state.elections.begin_tenure(cluster, until_ms);
     // The samples that the deposed replica has appended are all before this time.
-    let began_ms = state.elections.times(cluster).and_then(|times| times.began_ms);
-    state.handovers.open(cluster, deposed, began_ms.unwrap_or(until_ms), state.elections.count());
+    let until_ms = state.elections.times(cluster).and_then(|times| times.began_ms).unwrap_or(until_ms);
+    state.handovers.open(cluster, deposed, until_ms, state.elections.count()).covered_ms = covered_ms;
 }
 
 /// The newest sample of a part that is not after `until_ms`.

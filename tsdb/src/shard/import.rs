@@ -32,6 +32,7 @@ use existing::{Existing, PinnedStore};
 use model::limits::FUTURE_MS_MAX;
 use model::{Labels, Sample, Timestamp};
 use replica::Comparison;
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,16 +74,16 @@ impl Shard {
             let (stored, mut around) = (store.read(section, 0)?, None);
             for series in section {
                 let existing = Existing::of(self, series, &stored, 0);
-                let mut comparison = Comparison::default();
-                if series.ha_replica.is_some() && existing.slot.is_some() {
+                let mut comparison = importer.compare_with_election(state, series)?;
+                if comparison.is_none() && series.ha_replica.is_some() && existing.slot.is_some() {
                     importer.note_unnamed(state);
                     let around = match &mut around {
                         Some(around) => around,
                         unread @ None => unread.insert(store.read(section, REACH_MS)?),
                     };
-                    comparison = importer.compare(state, series, Existing::of(self, series, around, REACH_MS))?;
+                    comparison = Some(importer.compare(state, series, Existing::of(self, series, around, REACH_MS))?);
                 }
-                importer.series(state, series, existing, &comparison)?;
+                importer.series(state, series, existing, &comparison.unwrap_or_default())?;
             }
         }
         drop(store);
@@ -126,6 +127,8 @@ struct Importer<'a> {
     history: Option<(Timestamp, Timestamp)>,
     /// The series that got samples without a replica, and their times, until they are recorded together.
     unnamed: Vec<(u32, (Timestamp, Timestamp))>,
+    /// The names of the HA clusters that were looked up, by their hashes.
+    ha_clusters: BTreeMap<u64, Option<Box<str>>>,
     pending: Pending,
     replay: Duration,
     coder: PageCoder,
@@ -147,6 +150,7 @@ impl<'a> Importer<'a> {
             written: None,
             history: None,
             unnamed: Vec::new(),
+            ha_clusters: BTreeMap::new(),
             pending: Pending::default(),
             replay: Duration::ZERO,
             coder: PageCoder::default(),
@@ -187,11 +191,15 @@ impl<'a> Importer<'a> {
         let range_ms = pages.first().zip(pages.last()).map(|(first, last)| (first.first_ms, last.last_ms));
         let backlog = series.is_backlog.then(|| BacklogSamples::of(self, state, existing.slot, &pages)).transpose()?;
         self.store(state, series, existing.slot, labels, pages)?;
-        if let Some(range_ms) = range_ms.filter(|_| self.verdict.accepted > accepted) {
+        let stored_ms = range_ms.filter(|_| self.verdict.accepted > accepted);
+        self.note_in_election(state, comparison, sid, stored_ms);
+        if let Some(range_ms) = stored_ms {
             match backlog {
                 Some(backlog) => {
                     backlog.note(state, sid);
-                    self.claim(state, series, sid, range_ms.1);
+                    if comparison.election.is_none() {
+                        self.claim(state, series, sid, range_ms.1);
+                    }
                 }
                 None => self.history = Some(join(self.history, range_ms.0, range_ms.1)),
             }

@@ -209,6 +209,11 @@ impl Elections {
         self.clusters.iter().map(|(cluster, followed)| 2 * (ELECTION_BYTES + (cluster.len() + followed.replica.len()) as u64)).sum()
     }
 
+    /// Returns the clusters with an election.
+    pub(crate) fn clusters(&self) -> impl Iterator<Item = &str> {
+        self.clusters.keys().map(|cluster| &**cluster)
+    }
+
     pub(crate) fn elected_replica(&self, cluster: &str) -> Option<&str> {
         self.clusters.get(cluster).map(|followed| &*followed.replica)
     }

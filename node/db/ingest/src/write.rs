@@ -28,6 +28,7 @@ use crate::otlp::{OtlpError, StaleMarker, endings, translate};
 use crate::route::{self, Kind, PartOutcome, RouteError};
 use crate::scrape::{Batch, BatchSlice};
 use crate::split::{ShardWrite, SplitRequest, SplitRules, Splitter};
+use crate::verdict::Rejections;
 use backlog::{BacklogPlan, Circumstances};
 use base::scope::Scope;
 use base::span;
@@ -207,11 +208,11 @@ impl<'a> WriteContext<'a> {
         let Some(range_ms) = plan.imported_ms.clone() else { return Ok(None) };
         // An import needs the labels that the series cache has left out.
         let parts: Arc<[ShardWrite]> = self.split(None).await?.parts.into();
-        let labeled = Arc::clone(&parts);
-        let selection = Arc::new(self.node.writes().run(move || BacklogSelection::of(&labeled, range_ms)).await?.map_err(malformed)?);
+        let selection = Arc::new(BacklogSelection { range_ms });
         self.backlog = Some(Arc::clone(&selection));
         *split = self.without_backlog(std::mem::take(split)).await?;
-        Ok(Some(Backlog { parts, selection }))
+        let keeps_named_replicas = self.workspace.record.service.ingest.ha_keep_unmatched == Some(true);
+        Ok(Some(Backlog { parts, selection, keeps_named_replicas }))
     }
 
     async fn without_backlog(&self, mut split: SplitRequest) -> Result<SplitRequest, WriteError> {
@@ -225,11 +226,17 @@ impl<'a> WriteContext<'a> {
 
     /// Imports a backlog. The live samples in `split` have been charged, and get their full time afterwards.
     async fn import(&mut self, backlog: Backlog, plan: BacklogPlan, split: &SplitRequest) -> Result<ImportedBacklog, WriteError> {
-        let imported = backlog.import(self.node, &self.workspace, &plan.scope, plan.import).await;
+        let imported = async {
+            let named = backlog.clone();
+            let election_parts = self.node.writes().run(move || named.election_parts()).await?;
+            conclude(&self.workspace.record.id, Rejections::default(), &self.send(&election_parts).await).result?;
+            backlog::settle(backlog.import(self.node, &self.workspace, &plan.scope, plan.import).await, plan.import == Kind::Import)
+        };
+        let imported = imported.await;
         self.deadline = route::deadline(self.node);
         let refund =
             |_: &WriteError| self.node.limits().leases().put_back(Metered::Samples, &self.workspace.record.id, split.samples.into());
-        backlog::settle(imported, plan.import == Kind::Import).inspect_err(refund)
+        imported.inspect_err(refund)
     }
 
     /// Decodes and validates the source, and sorts its rows by shard. The rows of `known` series have no labels.

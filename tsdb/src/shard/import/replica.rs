@@ -8,6 +8,7 @@ use crate::head::EncodedPage;
 use crate::import::{BatchSeries, HaReplica};
 use crate::rows::labels_of;
 use crate::shard::apply::Fault;
+use crate::shard::election::{note_backlog, note_repeated};
 use crate::state::{ImportSource, Minutes, Replicated, SeriesOwner, hour_of, minute_of};
 use model::Timestamp;
 use model::replicas::COVERED_MS_MAX;
@@ -47,6 +48,15 @@ pub(super) struct Comparison {
     pub(super) duplicates: Vec<Timestamp>,
     /// The minutes with stored samples that may be from elsewhere.
     pub(super) foreign: Hours,
+    /// Set if an election has decided.
+    pub(super) election: Option<Standing>,
+}
+
+/// How the sender of a backlog stands in the election of its cluster.
+#[derive(Debug)]
+pub(super) enum Standing {
+    Elected { cluster: Box<str> },
+    Standby,
 }
 
 impl Comparison {
@@ -84,7 +94,7 @@ impl Importer<'_> {
             stored.extend(others.filter(|(_, content)| !content.is_stale()).map(|(t, _)| *t));
         }
         if stored.is_empty() {
-            return Ok(Comparison { duplicates: Vec::new(), foreign });
+            return Ok(Comparison { foreign, ..Comparison::default() });
         }
         let mut imported = Vec::new();
         series.pages.iter().try_for_each(|page| self.coder.decode_times(page.times, page.count, &mut imported))?;
@@ -93,7 +103,32 @@ impl Importer<'_> {
         stored.retain(|t| imported.binary_search(t).is_err());
         let times = Times { imported: &imported, stored: &stored };
         let is_covered = is_standby(state, series) && times.distance_ms(series.range().0) <= COVERED_MS_MAX;
-        Ok(Comparison { duplicates: if is_covered { imported } else { times.duplicates() }, foreign })
+        Ok(Comparison { duplicates: if is_covered { imported } else { times.duplicates() }, foreign, election: None })
+    }
+
+    /// Returns the duplicates of a backlog whose labels name its replica, or `None` for another series.
+    ///
+    /// The other replica has other series, so the election decides. The elected replica stores what follows the samples of its predecessors,
+    /// and any other the gaps that it may fill.
+    pub(super) fn compare_with_election(&mut self, state: &Replicated, series: &BatchSeries<'_>) -> Result<Option<Comparison>, Fault> {
+        let key = state.map.placement_key;
+        let is_examined = series.is_backlog && state.rules_version >= RulesVersion::V7;
+        let Some(HaReplica { cluster: Some(id), replica }) = series.ha_replica.filter(|_| is_examined) else { return Ok(None) };
+        if !HaReplica::is_named_in(&labels_of(series.labels)?, replica, key) {
+            return Ok(None);
+        }
+        let find = || state.elections.clusters().find(|cluster| HaReplica::cluster_id(cluster, key) == id).map(Box::from);
+        let Some(cluster) = self.ha_clusters.entry(id).or_insert_with(find).as_deref() else { return Ok(None) };
+        let is_elected = state.elections.elected_replica(cluster).is_some_and(|elected| HaReplica::id(elected, key) == replica);
+        let failover_ms = state.elections.times(cluster).and_then(|times| times.failover_ms);
+        let gaps = state.handovers.deposing(cluster, replica).into_iter().flatten().filter(|_| !is_elected);
+        let gaps: Vec<_> = gaps.map(|at| state.handovers.0[at].open_ms()).collect();
+        let is_own = |t| (is_elected && Some(t) > failover_ms) || gaps.iter().any(|gap| gap.contains(&t));
+        let election = Some(if is_elected { Standing::Elected { cluster: cluster.into() } } else { Standing::Standby });
+        let mut duplicates = Vec::new();
+        series.pages.iter().try_for_each(|page| self.coder.decode_times(page.times, page.count, &mut duplicates))?;
+        duplicates.retain(|t| !is_own(*t));
+        Ok(Some(Comparison { duplicates, foreign: Hours::new(), election }))
     }
 
     /// Returns the hours from the first of `pages` to the last. They have their minutes only if another replica has imported the series
@@ -125,6 +160,23 @@ impl Importer<'_> {
         let newest_ms = self.shard.with_head(|head| head.line(head.slot_of_sid(sid)?)?.latest_ms());
         if newest_ms == Some(last_ms) && state.kept.owner(sid, replica) != SeriesOwner::Sender {
             Arc::make_mut(&mut state.kept).claim(sid, replica, state.time_ms);
+        }
+    }
+
+    /// Tells the election what the series `sid` has stored of a backlog, if that is from the elected replica.
+    pub(super) fn note_in_election(
+        &self,
+        state: &mut Replicated,
+        comparison: &Comparison,
+        sid: u32,
+        stored_ms: Option<(Timestamp, Timestamp)>,
+    ) {
+        let Some(Standing::Elected { cluster }) = &comparison.election else { return };
+        if let Some(range_ms) = stored_ms {
+            note_backlog(state, cluster, sid, range_ms);
+            self.shard.told.elections(state, cluster);
+        } else if !comparison.duplicates.is_empty() {
+            note_repeated(state, cluster);
         }
     }
 

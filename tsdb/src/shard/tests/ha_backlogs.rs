@@ -339,7 +339,8 @@ proptest! {
             let changes = samples.windows(2).filter(|pair| sender_of(pair[0].timestamp_ms) != sender_of(pair[1].timestamp_ms)).count();
             // A standby also fills the time before the elected replica began, and that in which it was down.
             let holes = scenario.scrapers.iter().filter(|scraper| !scraper.down_s.is_empty()).count();
-            prop_assert!(changes <= run.elections.len() + 2 * holes, "the replicas are interleaved: {samples:?}");
+            let start = usize::from(samples.first().is_some_and(|first| sender_of(first.timestamp_ms) != run.elections[0].1));
+            prop_assert!(changes < run.elections.len() + start + 2 * holes, "the replicas are interleaved: {samples:?}");
         }
         let replayed = run.replica.full_replay();
         prop_assert_eq!(replayed.contents(&[]), run.replica.contents(&[]));

@@ -81,7 +81,7 @@ impl<'a> Writer<'a> {
     fn first_record(&mut self, state: &mut Replicated, head: &mut Head, at: usize, ordinal: u32, record: &Record) -> Result<First, Fault> {
         let (created, timestamp_ms) = (self.created[at], record.timestamp_ms);
         let content = record.value.content();
-        if self.deduplicates_first(state, created.placement, OfferedSample { timestamp_ms, content }) {
+        if self.deduplicates_first(state, created, OfferedSample { timestamp_ms, content }) {
             return Ok(First::Refused);
         }
         let decision = judge(state.rules(), None, timestamp_ms, content, || Ok::<_, Fault>(None))?;

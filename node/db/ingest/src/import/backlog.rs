@@ -7,10 +7,11 @@ use crate::IngestHandle;
 use crate::route::Kind;
 use crate::split::ShardWrite;
 use base::scope::Scope;
+use bytes::Bytes;
 use cluster::view::Workspace;
 use futures::future::BoxFuture;
 use model::Timestamp;
-use std::collections::BTreeSet;
+use model::replicas::has_replica_label;
 use std::ops::Range;
 use std::sync::Arc;
 use tsdb::chunk::Samples;
@@ -22,31 +23,12 @@ use tsdb::rows::{Row, RowError, Rows, RowsBuilder, labels_of};
 #[derive(Clone, Debug)]
 pub(crate) struct BacklogSelection {
     /// Their timestamps.
-    range_ms: Range<Timestamp>,
-    /// The ordinals of the series that are left to the live path.
-    excluded: BTreeSet<u32>,
+    pub(crate) range_ms: Range<Timestamp>,
 }
 
 impl BacklogSelection {
-    /// Selects the samples in `range_ms` from `parts`, whose rows have labels.
-    ///
-    /// A series with a label such as `prometheus_replica` is left out. An import finds the duplicates of an HA pair only within one series,
-    /// so it would store those of both replicas.
-    pub(crate) fn of(parts: &[ShardWrite], range_ms: Range<Timestamp>) -> Result<Self, RowError> {
-        let mut excluded = BTreeSet::new();
-        for (part, twin) in parts.iter().filter_map(|part| Some((part, part.twin.as_ref()?))) {
-            for row in Rows::new(&part.rows) {
-                let row = row?;
-                if model::replicas::has_replica_label(labels_of(row.labels)?.iter(), &twin.replica) {
-                    excluded.insert(row.ordinal);
-                }
-            }
-        }
-        Ok(Self { range_ms, excluded })
-    }
-
-    fn has(&self, row: &Row<'_>, timestamp_ms: Timestamp) -> bool {
-        self.range_ms.contains(&timestamp_ms) && !self.excluded.contains(&row.ordinal)
+    fn has(&self, timestamp_ms: Timestamp) -> bool {
+        self.range_ms.contains(&timestamp_ms)
     }
 
     /// Removes the selected samples from `parts`, and returns their number. Exemplars and metadata stay.
@@ -73,12 +55,12 @@ impl BacklogSelection {
                 rest.series(row.ordinal, row.fp128, row.placement, row.labels);
             }
         };
-        for sample in row.samples().filter(|sample| !self.has(row, sample.timestamp_ms)) {
+        for sample in row.samples().filter(|sample| !self.has(sample.timestamp_ms)) {
             begin(rest);
             rest.sample(sample);
         }
         row.records(|item, _| match item {
-            Item::Sample(record) if self.has(row, record.timestamp_ms) => {}
+            Item::Sample(record) if self.has(record.timestamp_ms) => {}
             Item::Sample(record) => {
                 begin(rest);
                 rest.record(&record);
@@ -97,6 +79,8 @@ pub(crate) struct Backlog {
     /// Rows with their labels, which are relabeled and validated already.
     pub(crate) parts: Arc<[ShardWrite]>,
     pub(crate) selection: Arc<BacklogSelection>,
+    /// Whether the user has chosen to store the series of all HA replicas, if a label names each.
+    pub(crate) keeps_named_replicas: bool,
 }
 
 /// What became of a backlog. A summary does not tell floats from histograms, so each kind has its own.
@@ -107,6 +91,17 @@ pub(crate) struct ImportedBacklog {
 }
 
 impl Backlog {
+    /// Returns an empty part for each HA replica that a label such as `prometheus_replica` names. Such series differ between the replicas,
+    /// so their import follows the election, in which these parts stand for them.
+    pub(crate) fn election_parts(&self) -> Vec<ShardWrite> {
+        let is_named = |part: &&ShardWrite| {
+            let mut labels = Rows::new(&part.rows).flatten().flat_map(|row| labels_of(row.labels));
+            part.twin.as_ref().is_some_and(|twin| labels.any(|labels| has_replica_label(labels.iter(), &twin.replica)))
+        };
+        let empty = |part: &ShardWrite| ShardWrite { rows: Bytes::new(), row_count: 0, sample_count: 0, follows: false, ..part.clone() };
+        self.parts.iter().filter(is_named).map(empty).collect()
+    }
+
     /// Imports the samples, if their series are in `scope`.
     pub(crate) fn import<'a>(
         self,
@@ -164,7 +159,7 @@ impl Pass {
         let mut records: Vec<Record> = row.samples().map(Record::float).collect();
         let read = row.records(|item, _| records.extend(if let Item::Sample(record) = item { Some(record) } else { None }));
         read.map_err(ImportError::unavailable)?;
-        records.retain(|record| self.backlog.selection.has(row, record.timestamp_ms));
+        records.retain(|record| self.backlog.selection.has(record.timestamp_ms));
         let selected = records.len();
         records.retain(|record| matches!(record.value, Value::Histogram(_)) == self.of_histograms);
         self.has_other_kind |= records.len() < selected;
@@ -173,7 +168,9 @@ impl Pass {
         }
         let labels = labels_of(row.labels).map_err(ImportError::unavailable)?;
         encoder.check_scope(&labels)?;
-        let fate = Fate::Kept(labels, encoder.replica_of(part.twin.as_ref().map(|twin| (&*twin.cluster, &*twin.replica))));
+        let twin =
+            part.twin.as_ref().filter(|twin| !(self.backlog.keeps_named_replicas && has_replica_label(labels.iter(), &twin.replica)));
+        let fate = Fate::Kept(labels, encoder.replica_of(twin.map(|twin| (&*twin.cluster, &*twin.replica))));
         let (mut piece, mut weight) = (Samples::default(), 0);
         for record in records {
             weight += Run::Records(std::slice::from_ref(&record)).weight();

@@ -1,0 +1,94 @@
+//! The backlogs of an HA pair whose series differ in a label that names each replica (`invariants.md` C10).
+
+use super::import::imports_by;
+use super::*;
+use crate::entry::{RulesVersion, Twin};
+use crate::import::{BatchWriter, HaReplica};
+use crate::record::Record;
+use crate::resolve::{Admission, PartOptions};
+use proptest::collection::vec;
+use proptest::prelude::*;
+use std::ops::Range;
+
+const MINUTE_MS: i64 = 60_000;
+const REPLICAS: [&str; 2] = ["a", "b"];
+/// The minute at which the link is back. The late window is the last 180.
+const RETURN: i64 = 360;
+
+fn named(sender: usize) -> Labels {
+    Labels::from_pairs([("__name__", "m"), ("prometheus_replica", REPLICAS[sender])])
+}
+
+/// Delivers the scrapes of some minutes as a router does.
+fn send(replica: &mut Replica, sender: usize, minutes: Range<i64>, now_ms: i64) {
+    let origin = Origin::Twin(Twin { cluster: "eu", replica: REPLICAS[sender] });
+    let samples = minutes.map(|minute| Sample { timestamp_ms: T0 + minute * MINUTE_MS + sender as i64, value: 1.0 });
+    let (old, live): (Vec<_>, Vec<_>) = samples.partition(|sample| sample.timestamp_ms < now_ms - 3 * HOUR + MINUTE_MS);
+    let write = |replica: &mut Replica, samples: &[Sample]| {
+        let rows: Vec<_> = samples.iter().map(|sample| (named(sender), sample.timestamp_ms, sample.value)).collect();
+        let (rows, mut builder) = (encode_rows(&rows), EntryBuilder::new(now_ms, 1));
+        let input = PartInput { batch_id: replica.log.len() as u128, generation: 1, origin, rows: &rows };
+        let options = PartOptions { counts_pairs_once: true, ..PartOptions::default() };
+        builder.add_part_with(&replica.shard, input, &options, |_, _| Admission::Admit).unwrap();
+        let verdict = ApplyResponse::decode(&replica.apply(builder.finish())).unwrap().parts.remove(0);
+        assert_eq!((verdict.accepted + verdict.deduplicated) as usize, samples.len(), "{verdict:?}");
+    };
+    if !old.is_empty() {
+        write(replica, &[]);
+        let mark = HaReplica { cluster: Some(HaReplica::cluster_id("eu", KEY)), replica: HaReplica::id(REPLICAS[sender], KEY) };
+        let run = (named(sender), old.into_iter().map(Record::float).collect());
+        for entry in imports_by(BatchWriter::for_backlog, now_ms, replica.log.len() as u128, Some(mark), &[run]) {
+            replica.apply(entry);
+        }
+    }
+    if !live.is_empty() {
+        write(replica, &live);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 48, max_shrink_iters: 200, ..ProptestConfig::default() })]
+
+    /// The link fails at minute 20, or one replica alone loses it earlier. A replica that restarts meanwhile has a shorter backlog.
+    #[test]
+    fn c10_each_minute_of_an_outage_is_stored_once(
+        elected in prop::option::of(0..2usize),
+        firsts in [prop_oneof![Just(20), 0..20i64, 30..RETURN], prop_oneof![Just(20), 0..20i64, 30..RETURN]],
+        turns in vec((0..2usize, 1..40i64), 0..60),
+        restart_at in 0..60usize,
+    ) {
+        let mut replica = Replica::new();
+        replica.apply(entry::enable_version(RulesVersion::NEWEST));
+        replica.apply(limits(1, 0, 3 * HOUR));
+        replica.apply(entry::set_ha_keep_unmatched(true));
+        let (mut next, mut now_ms) = (firsts, T0 + RETURN * MINUTE_MS);
+        let first = if elected.is_some() { 0 } else { firsts[0].min(firsts[1]) };
+        if let Some(elected) = elected {
+            (0..20).for_each(|minute| send(&mut replica, elected, minute..minute + 1, T0 + minute * MINUTE_MS + 1000));
+            next[elected] = next[elected].max(20);
+        }
+        let lost = if elected.is_some() { 20..next[0].min(next[1]) } else { 0..0 };
+        while replica.shard.wants_tick(now_ms) {
+            let applied_ms = replica.shard.replicated.lock().time_ms;
+            replica.apply(entry::tick(applied_ms + 2000));
+        }
+        for (at, (sender, minutes)) in turns.into_iter().chain([(0, 20), (1, 20)].repeat(18)).enumerate() {
+            let end = (next[sender] + minutes).min(RETURN + 1);
+            send(&mut replica, sender, next[sender]..end, now_ms);
+            next[sender] = end;
+            now_ms += 500;
+            if at == restart_at {
+                replica.shard.checkpoint().unwrap();
+                replica = replica.restart();
+            }
+        }
+        let contents = replica.contents(&[]);
+        let minutes = |sender| contents.get(&named(sender).to_string()).into_iter().flatten().map(|(t, _)| (t - T0) / MINUTE_MS);
+        let count = |minute| minutes(0).chain(minutes(1)).filter(|stored| *stored == minute).count();
+        let missing: Vec<_> = (first..next[0].min(next[1])).filter(|minute| count(*minute) == 0 && !lost.contains(minute)).collect();
+        let doubled: Vec<_> = (first..RETURN).filter(|minute| count(*minute) > 1).collect();
+        // The minute of a change can have both replicas.
+        prop_assert!(missing.is_empty() && doubled.len() <= 3, "missing {missing:?}, doubled {doubled:?}");
+        prop_assert_eq!(replica.full_replay().contents(&[]), contents);
+    }
+}
