@@ -104,9 +104,10 @@ class ControlPlane(contextlib.ExitStack):
             self.call("POST", "/api/v1/persistentvolumes", {"metadata": {"name": f"volume-{number}"}, "spec": spec})
 
     def add_namespace(self, name):
-        """Creates a namespace that enforces the Pod Security Standard `restricted`."""
+        """Creates a namespace that enforces the Pod Security Standard `restricted`, unless it exists."""
         labels = {f"pod-security.kubernetes.io/{mode}": "restricted" for mode in ["enforce", "warn"]}
-        self.call("POST", "/api/v1/namespaces", {"metadata": {"name": name, "labels": labels}})
+        namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}}
+        self.run("kubectl", "apply", "--filename=-", input=json.dumps(namespace))
         wait_for("the default service account", lambda: self.get(name, "serviceaccounts/default"))
 
     def send(self, method, path, body=None):

@@ -6,6 +6,7 @@ is read-only for the pod's user. Images are replaced by local binaries. Resource
 
 import contextlib
 import itertools
+import os
 import re
 import shutil
 import signal
@@ -18,7 +19,7 @@ from control_plane import ADDRESS, API_NAME, ApiError
 from harness import BINARY, request
 from namespaces import SUBNET
 
-ENTRY_POINTS = {"flotilla": BINARY, "prom/prometheus": shutil.which("prometheus")}
+ENTRY_POINTS = {"flotilla": BINARY, "previous/flotilla": os.environ["PREVIOUS_BINARY"], "prom/prometheus": shutil.which("prometheus")}
 PAUSE = 0.5
 
 

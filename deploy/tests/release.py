@@ -18,8 +18,8 @@ class Release(unittest.TestCase):
     context = None
 
     @classmethod
-    def upgrade(cls, *flags, values=None, check=True, wait=True):
-        command = ["helm", "upgrade", "--install", "flotilla", CHART, "--namespace", cls.namespace, "--timeout=5m", "--reset-values"]
+    def upgrade(cls, *flags, values=None, check=True, wait=True, chart=CHART):
+        command = ["helm", "upgrade", "--install", "flotilla", chart, "--namespace", cls.namespace, "--timeout=5m", "--reset-values"]
         command += [f"--values={file}" for file in cls.files] + ["--values=-", *flags] + (["--wait", "--wait-for-jobs"] if wait else [])
         done = cls.plane.run(*command, input=json.dumps(cls.values | (values or {})), check=False)
         if check and (done.returncode != 0 or "PodSecurity" in done.stderr):

@@ -5,9 +5,12 @@ The control plane is real, and the pods run as local processes. test_real_node h
 
 import contextlib
 import json
+import os
+import tempfile
 import threading
 import time
 import unittest
+from pathlib import Path
 from typing import ClassVar
 
 import boto3
@@ -17,7 +20,7 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.config import Config
 from botocore.credentials import Credentials
-from control_plane import EXAMPLES, ZONES, ControlPlane
+from control_plane import CHART, EXAMPLES, ZONES, ControlPlane
 from harness import request, run
 from kubelet import Kubelet
 from release import Release
@@ -65,6 +68,73 @@ class OnStandIn(Release):
     def job_output(self, job):
         return self.pod(job).process.output()
 
+    def assume(self, role, token):
+        config = Config(signature_version=botocore.UNSIGNED, proxies={})
+        sts = boto3.client("sts", endpoint_url=self.url(), region_name="us-east-1", config=config)
+        with contextlib.closing(sts):
+            arn = f"arn:aws:iam::000000000000:role/{role}"
+            session = sts.assume_role_with_web_identity(RoleArn=arn, RoleSessionName="test", WebIdentityToken=token)["Credentials"]
+        return Credentials(session["AccessKeyId"], session["SecretAccessKey"], session["SessionToken"])
+
+    def signed(self, credentials, path, body=None):
+        prepared = AWSRequest("POST" if body else "GET", self.url() + path, {"Content-Type": "application/json"}, body)
+        SigV4Auth(credentials, "aps", "us-east-1").add_auth(prepared)
+        return request(prepared.url, body, headers=dict(prepared.headers))[0]
+
+    def write_steadily(self):
+        """Starts a writer. Returns its acknowledged samples, and a function that ends it and checks that they are stored."""
+        credentials = self.assume("flotilla-agent", plane.account_token(self.namespace, "flotilla-agent", "flotilla"))
+        path = f"/workspaces/{self.workspace('kubernetes')}/api/v1/otlp/v1/metrics"
+        acknowledged, done = set(), threading.Event()
+
+        def write():
+            while not done.wait(0.2):
+                with contextlib.suppress(OSError):
+                    number = time.time_ns()
+                    if self.signed(credentials, path, point("during_update", number)) == 200:
+                        acknowledged.add(str(number))
+
+        writer = threading.Thread(target=write)
+        writer.start()
+        self.addCleanup(writer.join)
+        self.addCleanup(done.set)
+
+        def verify():
+            done.set()
+            writer.join()
+            stored = {series["metric"]["n"] for series in self.series("last_over_time(during_update[1h])", "kubernetes")}
+            self.assertLessEqual(acknowledged, stored)
+
+        return acknowledged, verify
+
+
+class FromLastRelease(OnStandIn):
+    namespace = "flotilla"
+    values: ClassVar = {"collection": {"kubelet": {"enabled": False}}, "settings": {"storage": {"memory": "256MiB"}}}
+
+    def test_an_upgrade_of_chart_and_image_loses_nothing(self):
+        folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        root = CHART.parents[2]
+        run("git", "-C", root, "archive", f"--output={folder}/old.tar", os.environ["PREVIOUS_COMMIT"], "deploy")
+        run("tar", "--extract", f"--file={folder}/old.tar", f"--directory={folder}")
+        type(self).files = [folder / EXAMPLES.relative_to(root) / name for name in ["values.yaml", "roles.yaml"]]
+        for namespace in [self.namespace, "monitoring"]:
+            plane.add_namespace(namespace)
+        self.addCleanup(self.kubectl, "delete", "persistentvolumeclaims,secrets,configmaps", "--all")
+        self.addCleanup(plane.run, "helm", "uninstall", "flotilla", "--namespace", self.namespace, "--wait")
+        self.upgrade("--set=image.repository=previous/flotilla", chart=folder / CHART.relative_to(root))
+        self.ctl("wait", "redundant", "--timeout=2m")
+        acknowledged, verify = self.write_steadily()
+        self.eventually("writes", lambda: len(acknowledged) > 10)
+
+        self.upgrade()
+        self.kubectl("rollout", "status", "statefulset/flotilla", "--timeout=5m")
+        self.assertEqual({self.pod(name).container["image"].split(":")[0] for name in NODES}, {"flotilla"})
+        self.eventually("a healthy cluster", lambda: self.ctl("status").startswith("The cluster is healthy."))
+        count = len(acknowledged)
+        self.eventually("writes after the upgrade", lambda: len(acknowledged) > count + 10)
+        verify()
+
 
 class ThreeNodes(OnStandIn):
     """The values of the manual. Each test leaves three healthy nodes."""
@@ -84,19 +154,6 @@ class ThreeNodes(OnStandIn):
     def setUp(self):
         self.eventually("three ready pods", lambda: all(self.pod(name).is_ready for name in NODES))
         self.ctl("wait", "redundant", "--timeout=2m")
-
-    def assume(self, role, token):
-        config = Config(signature_version=botocore.UNSIGNED, proxies={})
-        sts = boto3.client("sts", endpoint_url=self.url(), region_name="us-east-1", config=config)
-        with contextlib.closing(sts):
-            arn = f"arn:aws:iam::000000000000:role/{role}"
-            session = sts.assume_role_with_web_identity(RoleArn=arn, RoleSessionName="test", WebIdentityToken=token)["Credentials"]
-        return Credentials(session["AccessKeyId"], session["SecretAccessKey"], session["SessionToken"])
-
-    def signed(self, credentials, path, body=None):
-        prepared = AWSRequest("POST" if body else "GET", self.url() + path, {"Content-Type": "application/json"}, body)
-        SigV4Auth(credentials, "aps", "us-east-1").add_auth(prepared)
-        return request(prepared.url, body, headers=dict(prepared.headers))[0]
 
     def test_the_cluster_is_healthy_spread_over_zones_and_closed(self):
         self.eventually("a healthy cluster", lambda: self.ctl("status").startswith("The cluster is healthy."))
@@ -152,21 +209,7 @@ class ThreeNodes(OnStandIn):
         self.assertEqual((workspace, pods), (self.workspace("kubernetes"), [self.pod(name) for name in NODES]))
 
     def test_a_rolling_update_waits_for_full_redundancy_and_loses_nothing(self):
-        credentials = self.assume("flotilla-agent", plane.account_token("flotilla", "flotilla-agent", "flotilla"))
-        path = f"/workspaces/{self.workspace('kubernetes')}/api/v1/otlp/v1/metrics"
-        acknowledged, done = set(), threading.Event()
-
-        def write():
-            while not done.wait(0.2):
-                with contextlib.suppress(OSError):
-                    number = time.time_ns()
-                    if self.signed(credentials, path, point("during_update", number)) == 200:
-                        acknowledged.add(str(number))
-
-        writer = threading.Thread(target=write)
-        writer.start()
-        self.addCleanup(writer.join)
-        self.addCleanup(done.set)
+        acknowledged, verify = self.write_steadily()
         self.addCleanup(kubelet.held.clear)
         kubelet.held.add("flotilla-0")
         self.pod("flotilla-0").process.stop()
@@ -179,14 +222,10 @@ class ThreeNodes(OnStandIn):
         self.assertTrue(last.process.is_running())
         kubelet.held.clear()
         self.kubectl("rollout", "status", "statefulset/flotilla", "--timeout=5m")
-        done.set()
-        writer.join()
         events = [event for event in kubelet.events[first_event:] if event != ("ready", "flotilla-0")]
         expected = [("started", "flotilla-0")] + [(event, name) for name in reversed(NODES) for event in ["stopped", "started", "ready"]]
         self.assertEqual(events, expected[:-1])
-        self.assertLessEqual(
-            acknowledged, {series["metric"]["n"] for series in self.series("last_over_time(during_update[1h])", "kubernetes")}
-        )
+        verify()
 
     def test_a_pod_that_lost_its_volume_is_ready_only_with_its_replicas(self):
         old, store = self.pod("flotilla-1"), self.nodes()["flotilla-1"]["id"]
