@@ -141,7 +141,8 @@ proptest::proptest! {
             record.action = [Action::PutRuleGroupsNamespace, Action::ListWorkspaces][number as usize % 2];
             Entry { number, store: 1, record }
         };
-        let (entries, mut log): (Vec<Entry>, _) = ((1..).zip(&denied).map(|(number, is_denied)| entry_of(number, *is_denied)).collect(), AuditLog::default());
+        let entries: Vec<Entry> = (1..).zip(&denied).map(|(number, is_denied)| entry_of(number, *is_denied)).collect();
+        let mut log = AuditLog::default();
         log.put(put(entries.iter().map(|entry| entry.record.clone()).collect()), &state());
         let like = |field: usize| wanted[field].map(|number| entry_of(number, number % 3 == 0).record);
         let filter = Filter {
