@@ -42,6 +42,7 @@ PAUSE_S = 0.012
 HISTORY_S = 120
 STEPS_MAX = 3000
 WIDE_RATE = 50_000
+LATE_RATE = 200_000
 PROPOSALS = "flotilla_raft_propose_seconds_count"
 CPU = "CPU (µs per sample)"
 RATE = "Samples per second"
@@ -174,20 +175,22 @@ def shards(args: argparse.Namespace) -> Figures:
 
 
 def late(args: argparse.Namespace) -> Figures:
-    columns = {}
-    for name, spec in {"VictoriaMetrics": VICTORIA_METRICS, "1 node": single_node(args.flotilla)}.items():
-        with running(name, spec) as server:
-            start = int(time.time()) - 2400
+    start = int(time.time()) - 2400
+    with all_running({"VictoriaMetrics": VICTORIA_METRICS, "1 node": single_node(args.flotilla)}) as servers, ThreadPoolExecutor() as pool:
+
+        def write(**flags: int) -> dict[str, float]:
+            """Writes to both servers at once and at one rate, so that both meet the same speed of the machine."""
+            results = pool.map(partial(write_all, args, rate=LATE_RATE, **flags), servers.values())
+            return {name: result[CPU] for name, result in zip(servers, results, strict=True)}
+
+        for server in servers.values():
             write_all(args, server, start=start, steps=130)
             server.stop(signal.SIGTERM)
             server.start()
-            # This fills the series caches again.
-            write_all(args, server, start=start + 130 * 15, steps=2)
-            columns[name] = {
-                f"{kind}: {CPU}": write_all(args, server, settle_s=5, start=start + shift_s, steps=40)[CPU]
-                for kind, shift_s in {"Repeated": 0, "Late": 907, "Backlog": -6 * 3600}.items()
-            }
-    return by_figure(columns)
+        # This fills the series caches again.
+        write(start=start + 130 * 15, steps=2)
+        shifts_s = {"Repeated": 0, "Late": 907, "Backlog": -6 * 3600}
+        return {f"{kind}: {CPU}": write(settle_s=5, start=start + shift_s, steps=40) for kind, shift_s in shifts_s.items()}
 
 
 def cache(args: argparse.Namespace) -> Figures:
