@@ -36,10 +36,19 @@ struct Point {
 fn points() -> impl Strategy<Value = Vec<Point>> {
     let total = || prop_oneof![0..5u32, 0..100_000u32];
     let totals = prop_oneof![Just(Totals::Restarted), total().prop_map(Totals::Continued), total().prop_map(Totals::Unstarted)];
-    vec((vec(0..20u32, 1..5), totals, vec(0..20u32, 0..5)), 1..5).prop_map(|phases| {
-        let mut points = Vec::new();
+    vec((prop::option::of(total()), vec(0..20u32, 1..5), totals, vec(0..20u32, 0..5)), 1..5).prop_map(|phases| {
+        let mut points: Vec<Point> = Vec::new();
         let last_ms = |points: &[Point]| points.last().map_or(FIRST_MS, |point| point.time_ms);
-        for (deltas, totals, increases) in phases {
+        for (whole, deltas, totals, increases) in phases {
+            // A converter can begin with all that was counted so far.
+            if let Some(whole) = whole.filter(|_| points.last().is_some_and(|point| point.start_ms >= 0)) {
+                points.push(Point {
+                    time_ms: last_ms(&points) + INTERVAL_MS,
+                    start_ms: mark_delta(1_000),
+                    value: whole.into(),
+                    increase: None,
+                });
+            }
             for value in deltas.into_iter().map(f64::from) {
                 let start_ms = last_ms(&points);
                 points.push(Point { time_ms: start_ms + INTERVAL_MS, start_ms: mark_delta(start_ms), value, increase: Some(value) });

@@ -6,7 +6,8 @@ use model::sample::delta_start;
 
 /// The start of a total in a series that has deltas. Unlike an unknown one, it lets the next delta begin anew.
 const LONG_AGO: Timestamp = Timestamp::MIN;
-/// The start of a total that follows a delta and may include it. Only what is counted after this sample is an increase.
+/// The start of a total that follows a delta, or of a delta that follows a total, if it may include that one. Only what is counted after
+/// this sample is an increase.
 pub(super) const BASELINE: Timestamp = LONG_AGO + 1;
 
 /// Goes through the samples of a series in order.
@@ -14,7 +15,8 @@ pub(super) struct Starts {
     of_cumulative: bool,
     /// The time of the sample before. It begins above 0, because a start of 0 is unknown.
     previous_ms: Timestamp,
-    follows_delta: bool,
+    /// Whether that sample is a delta.
+    was_delta: Option<bool>,
     /// What stands for a start that is unknown or ignored.
     unknown_ms: Timestamp,
 }
@@ -23,7 +25,7 @@ impl Starts {
     /// `samples` are the stored start and the time of each.
     pub(super) fn new(of_cumulative: bool, mut samples: impl Iterator<Item = (Timestamp, Timestamp)>) -> Self {
         let has_deltas = samples.any(|(stored_ms, timestamp_ms)| delta_start(stored_ms, timestamp_ms).is_some());
-        Self { of_cumulative, previous_ms: 1, follows_delta: false, unknown_ms: if has_deltas { LONG_AGO } else { 0 } }
+        Self { of_cumulative, previous_ms: 1, was_delta: None, unknown_ms: if has_deltas { LONG_AGO } else { 0 } }
     }
 
     /// Returns the start of the next sample. A delta begins no earlier than the sample before it, so it counts in full even if its sender
@@ -31,8 +33,10 @@ impl Starts {
     pub(super) fn next(&mut self, stored_ms: Timestamp, timestamp_ms: Timestamp) -> Timestamp {
         let previous_ms = std::mem::replace(&mut self.previous_ms, timestamp_ms);
         let delta_start_ms = delta_start(stored_ms, timestamp_ms);
-        let follows_delta = std::mem::replace(&mut self.follows_delta, delta_start_ms.is_some());
+        let was_delta = self.was_delta.replace(delta_start_ms.is_some());
+        let follows_delta = was_delta == Some(true);
         match delta_start_ms {
+            Some(start_ms) if was_delta == Some(false) && start_ms < previous_ms => BASELINE,
             Some(start_ms) => start_ms.max(previous_ms),
             None if follows_delta && !(previous_ms..timestamp_ms).contains(&stored_ms) => BASELINE,
             None if self.of_cumulative && stored_ms != 0 => stored_ms,
