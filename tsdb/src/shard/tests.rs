@@ -16,7 +16,7 @@ mod forget;
 mod forward;
 mod full;
 mod ha_backlogs;
-mod ha_named;
+mod ha_imports;
 mod ha_pairs;
 mod import;
 mod import_replicas;

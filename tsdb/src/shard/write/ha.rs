@@ -132,7 +132,10 @@ impl Writer<'_> {
             if may_fill && self.takes_backlog(state, sender, offer)? {
                 return Ok(false);
             }
-            let may_end_gap = if owner == SeriesOwner::Sender { joins_standbys } else { sender.role == HaRole::Elected };
+            // The elected replica owns a series that it has imported. Only a sample that skips time can end a gap in it.
+            let skips =
+                state.rules_version >= RulesVersion::V7 && newest.is_some_and(|(ms, _)| t >= ms.saturating_add(sender.times.scrape_ms));
+            let may_end_gap = if owner == SeriesOwner::Sender { joins_standbys || skips } else { sender.role == HaRole::Elected };
             if may_end_gap && self.meets_backlog(state, sender, offer)? {
                 return Ok(self.count_deduplicated(true, sample.content));
             }

@@ -1,4 +1,4 @@
-//! The backlogs of an HA pair whose series differ in a label that names each replica (`invariants.md` C10).
+//! The backlogs of an HA pair that reach beyond the late window, with and without a label that names each replica (`invariants.md` C10).
 
 use super::import::imports_by;
 use super::*;
@@ -16,16 +16,24 @@ const REPLICAS: [&str; 2] = ["a", "b"];
 const RETURN: i64 = 360;
 
 fn named(sender: usize) -> Labels {
-    Labels::from_pairs([("__name__", "m"), ("prometheus_replica", REPLICAS[sender])])
+    Labels::from_pairs([("__name__", "m"), ("replica", REPLICAS[sender])])
+}
+
+fn with_defaults() -> Replica {
+    let mut replica = Replica::new();
+    replica.apply(entry::enable_version(RulesVersion::NEWEST));
+    replica.apply(limits(1, 0, 3 * HOUR));
+    replica.apply(entry::set_ha_keep_unmatched(true));
+    replica
 }
 
 /// Delivers the scrapes of some minutes as a router does.
-fn send(replica: &mut Replica, sender: usize, minutes: Range<i64>, now_ms: i64) {
+fn send(replica: &mut Replica, sender: usize, labels: &Labels, minutes: Range<i64>, now_ms: i64) {
     let origin = Origin::Twin(Twin { cluster: "eu", replica: REPLICAS[sender] });
     let samples = minutes.map(|minute| Sample { timestamp_ms: T0 + minute * MINUTE_MS + sender as i64, value: 1.0 });
     let (old, live): (Vec<_>, Vec<_>) = samples.partition(|sample| sample.timestamp_ms < now_ms - 3 * HOUR + MINUTE_MS);
     let write = |replica: &mut Replica, samples: &[Sample]| {
-        let rows: Vec<_> = samples.iter().map(|sample| (named(sender), sample.timestamp_ms, sample.value)).collect();
+        let rows: Vec<_> = samples.iter().map(|sample| (labels.clone(), sample.timestamp_ms, sample.value)).collect();
         let (rows, mut builder) = (encode_rows(&rows), EntryBuilder::new(now_ms, 1));
         let input = PartInput { batch_id: replica.log.len() as u128, generation: 1, origin, rows: &rows };
         let options = PartOptions { counts_pairs_once: true, ..PartOptions::default() };
@@ -34,9 +42,11 @@ fn send(replica: &mut Replica, sender: usize, minutes: Range<i64>, now_ms: i64) 
         assert_eq!((verdict.accepted + verdict.deduplicated) as usize, samples.len(), "{verdict:?}");
     };
     if !old.is_empty() {
-        write(replica, &[]);
+        if labels.get("replica").is_some() {
+            write(replica, &[]);
+        }
         let mark = HaReplica { cluster: Some(HaReplica::cluster_id("eu", KEY)), replica: HaReplica::id(REPLICAS[sender], KEY) };
-        let run = (named(sender), old.into_iter().map(Record::float).collect());
+        let run = (labels.clone(), old.into_iter().map(Record::float).collect());
         for entry in imports_by(BatchWriter::for_backlog, now_ms, replica.log.len() as u128, Some(mark), &[run]) {
             replica.apply(entry);
         }
@@ -49,6 +59,20 @@ fn send(replica: &mut Replica, sender: usize, minutes: Range<i64>, now_ms: i64) 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 48, max_shrink_iters: 200, ..ProptestConfig::default() })]
 
+    #[test]
+    fn c10_a_standby_fills_skipped_time_on_both_sides_of_the_late_window(from in 0..RETURN - 20, length in 10..RETURN, size in 2..60usize) {
+        let (mut replica, labels, now_ms) = (with_defaults(), series(0), T0 + RETURN * MINUTE_MS);
+        for (sender, minutes) in [(0, 0..from), (0, (from + length).min(RETURN - 5)..RETURN), (1, 0..RETURN)] {
+            for first in minutes.clone().step_by(size) {
+                send(&mut replica, sender, &labels, first..minutes.end.min(first + size as i64), now_ms);
+            }
+        }
+        let minutes: Vec<_> = replica.contents(&[])[&labels.to_string()].iter().map(|(t, _)| (t - T0) / MINUTE_MS).collect();
+        // A sample covers up to two and a half minutes of the other replica.
+        prop_assert!(minutes[0] == 0 && minutes.windows(2).all(|pair| pair[1] - pair[0] <= 3), "{minutes:?}");
+        prop_assert!((RETURN - 6..=RETURN + 2).contains(&(minutes.len() as i64)), "{minutes:?}");
+    }
+
     /// The link fails at minute 20, or one replica alone loses it earlier. A replica that restarts meanwhile has a shorter backlog.
     #[test]
     fn c10_each_minute_of_an_outage_is_stored_once(
@@ -57,14 +81,11 @@ proptest! {
         turns in vec((0..2usize, 1..40i64), 0..60),
         restart_at in 0..60usize,
     ) {
-        let mut replica = Replica::new();
-        replica.apply(entry::enable_version(RulesVersion::NEWEST));
-        replica.apply(limits(1, 0, 3 * HOUR));
-        replica.apply(entry::set_ha_keep_unmatched(true));
+        let mut replica = with_defaults();
         let (mut next, mut now_ms) = (firsts, T0 + RETURN * MINUTE_MS);
         let first = if elected.is_some() { 0 } else { firsts[0].min(firsts[1]) };
         if let Some(elected) = elected {
-            (0..20).for_each(|minute| send(&mut replica, elected, minute..minute + 1, T0 + minute * MINUTE_MS + 1000));
+            (0..20).for_each(|minute| send(&mut replica, elected, &named(elected), minute..minute + 1, T0 + minute * MINUTE_MS + 1000));
             next[elected] = next[elected].max(20);
         }
         let lost = if elected.is_some() { 20..next[0].min(next[1]) } else { 0..0 };
@@ -74,7 +95,7 @@ proptest! {
         }
         for (at, (sender, minutes)) in turns.into_iter().chain([(0, 20), (1, 20)].repeat(18)).enumerate() {
             let end = (next[sender] + minutes).min(RETURN + 1);
-            send(&mut replica, sender, next[sender]..end, now_ms);
+            send(&mut replica, sender, &named(sender), next[sender]..end, now_ms);
             next[sender] = end;
             now_ms += 500;
             if at == restart_at {
