@@ -72,11 +72,12 @@ async fn c10_by_default_every_target_of_sharded_pairs_counts_once() {
     caller.succeed(Method::PUT, "/workspaces/default/ingest-rules", format!("ha_failover_timeout: {TIMEOUT_MS}ms")).await;
     let (start_ms, rounds) = (now_ms() - 5 * TIMEOUT_MS, 6);
     let operator = ["prometheus-k8s", "prometheus-k8s-shard-1", "prometheus-k8s-shard-2"];
-    let setups: [(&[&str], Option<&str>, bool); 6] = [
+    let setups: [(&[&str], Option<&str>, bool); 7] = [
         (&operator[..2], None, true),
         (&operator, Some("prometheus_replica"), true),
         (&[operator[1], operator[0]], Some("prometheus_replica"), true),
         (&operator[..1], Some("prometheus_replica"), true),
+        (&operator, Some("replica"), true),
         (&["host"], Some("source"), true),
         // These names do not tell the pairs apart, so the series of the second are stored once they are found unmatched.
         (&["first", "second"], None, false),
@@ -99,9 +100,29 @@ async fn c10_by_default_every_target_of_sharded_pairs_counts_once() {
         let counts: Vec<i64> = counts.as_array().unwrap().iter().map(|one| one["value"][1].as_str().unwrap().parse().unwrap()).collect();
         let expected = if keeps_first_scrape { rounds..=rounds } else { rounds - 2..=rounds };
         assert!(counts.len() == 20 * pairs.len() && counts.iter().all(|count| expected.contains(count)), "{cluster}: {counts:?}");
-        if repeating.is_none() {
-            let recorded = caller.result(0, &format!("count_over_time(recorded{{cluster='{cluster}'}}[3h])"), now_ms() + 1).await;
-            assert_eq!(recorded[0]["value"][1], rounds.to_string(), "{cluster}");
+        if repeating.is_none_or(|label| label == "prometheus_replica") {
+            let recorded = caller.result(0, &format!("sum(count_over_time(recorded{{cluster='{cluster}'}}[3h]))"), now_ms() + 1).await;
+            let results = if repeating.is_some() { pairs.len() as i64 } else { 1 };
+            assert_eq!(recorded[0]["value"][1], (results * rounds).to_string(), "{cluster}");
         }
     }
+}
+
+/// Each replica is the first to reach some of the shards.
+#[tokio::test]
+async fn c10_a_pair_with_prometheus_replica_counts_once_whichever_replica_each_shard_elects() {
+    let dir = tempfile::tempdir().unwrap();
+    let up = Up::ready(1, &dir, &["--cluster.initial-shards=8", "--self-metrics.interval=0"]);
+    let caller = Caller::new(&up);
+    wait_level(&caller);
+    let start_ms = now_ms() - 15_000;
+    for (round, target) in (0..2).flat_map(|round| (0..40).map(move |target| (round, target))) {
+        for ordinal in [target % 2, 1 - target % 2] {
+            let (replica, instance) = (format!("prometheus-k8s-{ordinal}"), target.to_string());
+            let named = [("__replica__", &*replica), ("cluster", "eu"), ("instance", &instance), ("prometheus_replica", &replica)];
+            let up = series(&[&[("__name__", "up")], &named[..]].concat(), &[(start_ms + round * 15_000 + ordinal, 1.0)]);
+            assert!(caller.write(0, "/api/v1/write", vec![up]).await.0.is_success());
+        }
+    }
+    assert_eq!(caller.result(0, "count(count by (instance) (up) == 1)", now_ms() + 1).await[0]["value"][1], "40");
 }

@@ -332,7 +332,7 @@ impl<'g, 'b> Splitting<'g, 'b> {
 
     /// Removes the HA replica label, and returns the number of the replica, or 0 if there is none.
     fn twin_of(&mut self, labels: &mut Vec<LabelBytes<'_>>) -> u32 {
-        let Some((cluster, replica)) = self.rules.follows_twins.then(|| twins::take_from(labels)).flatten() else { return 0 };
+        let Some((cluster, replica)) = self.rules.take_twin(labels) else { return 0 };
         let of_shard = self.rules.counts_pairs_once.then(|| twins::cluster_of_operator_shard(labels, cluster, replica)).flatten();
         self.request.twins.number(of_shard.as_deref().unwrap_or(cluster), replica).unwrap_or_else(|| {
             // With too many HA replicas, the series is accepted without deduplication, and is not cached.

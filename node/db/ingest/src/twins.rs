@@ -11,6 +11,9 @@ use storage::shard::twin::Twin;
 const CLUSTER: &[u8] = b"cluster";
 pub(crate) const REPLICA: &str = "__replica__";
 
+/// The external labels with which the Prometheus Operator and Thanos name a replica. A label such as `replica` may belong to the target.
+const SECOND_LABELS: [&[u8]; 4] = [b"prometheus_replica", b"rule_replica", b"ruler_replica", b"thanos_ruler_replica"];
+
 /// Twins that have numbers at a time.
 const TWINS_MAX: usize = 1000;
 
@@ -23,6 +26,19 @@ pub fn take_from<'l>(labels: &mut Vec<LabelBytes<'l>>) -> Option<(&'l str, &'l s
     let found = (std::str::from_utf8(cluster).ok()?, std::str::from_utf8(replica).ok()?);
     labels.remove(replica_at);
     Some(found)
+}
+
+/// Removes a well-known label that repeats the name of the replica, so that both replicas write one series, which is in one shard.
+///
+/// A further shard of the Prometheus Operator keeps it without the ordinal, because each shard evaluates its rules over other targets.
+pub(crate) fn merge_replicas<'l>(labels: &mut Vec<LabelBytes<'l>>, replica: &'l str) {
+    labels.retain_mut(|(name, value)| {
+        if *value != replica.as_bytes() || !SECOND_LABELS.contains(name) {
+            return true;
+        }
+        let pair = operator_shard(replica).and(replica.rsplit_once('-'));
+        pair.map(|(pair, _)| *value = pair.as_bytes()).is_some()
+    });
 }
 
 /// Returns the HA cluster of a series that only the replicas of one shard of the Prometheus Operator can stand in for, because a label
@@ -87,6 +103,21 @@ mod tests {
         assert_eq!((others.number("x", "y"), others.adopt(&third), others.adopt(&third)), (Some(1), Some(2), Some(2)));
         assert!((0..TWINS_MAX).filter_map(|n| twins.number("many", &n.to_string())).count() == TWINS_MAX - 3);
         assert_eq!((twins.number("many", "new"), twins.number("a", "2")), (None, Some(2)));
+    }
+
+    #[test]
+    fn c10_only_a_known_label_with_the_name_of_the_replica_is_merged() {
+        for (label, replica, expected) in [
+            (("prometheus_replica", "k8s-0"), "k8s-0", None),
+            (("prometheus_replica", "k8s-shard-2-1"), "k8s-shard-2-1", Some("k8s-shard-2")),
+            (("prometheus_replica", "federated-0"), "k8s-0", Some("federated-0")),
+            (("replica", "0"), "0", Some("0")),
+            (("pod", "k8s-0"), "k8s-0", Some("k8s-0")),
+        ] {
+            let mut labels = vec![(label.0.as_bytes(), label.1.as_bytes())];
+            merge_replicas(&mut labels, replica);
+            assert_eq!(labels.first().map(|(_, value)| *value), expected.map(str::as_bytes), "{label:?}");
+        }
     }
 
     #[test]

@@ -23,7 +23,7 @@ impl MetaState {
         workspace.service.ingest.ha_keep_unmatched.unwrap_or(self.level >= LEVEL_SAFE_DEFAULTS)
     }
 
-    /// Whether it excepts those with a label that repeats the name of their replica. `ha_keep_unmatched: true` stores them too.
+    /// Whether a label that repeats the name of a replica is removed, or else excepts its series. `ha_keep_unmatched: true` stores them as sent.
     #[must_use]
     pub fn counts_pairs_once(&self, workspace: &WorkspaceRecord) -> bool {
         workspace.service.ingest.ha_keep_unmatched.is_none() && self.level >= LEVEL_SAFE_DEFAULTS

@@ -2,7 +2,6 @@
 
 use super::SplitRules;
 use crate::decode::{LabelBytes, SeriesBody};
-use crate::twins;
 use model::Matcher;
 use model::labels::METRIC_NAME;
 use relabel::Relabelled;
@@ -24,9 +23,7 @@ pub(super) fn as_stored<T>(labels: &mut Vec<LabelBytes<'_>>, rules: &SplitRules<
     let texts = texts_of(labels, count).unwrap_or_default();
     let relabelled = rules.relabel.apply(&texts);
     let mut stored = if let Some(Relabelled::Changed(edited)) = &relabelled { bytes_of(&edited.labels()) } else { bytes_of(&texts) };
-    if rules.follows_twins {
-        twins::take_from(&mut stored);
-    }
+    rules.take_twin(&mut stored);
     tell(&stored)
 }
 

@@ -5,7 +5,7 @@ use crate::admit::{AdmitLimits, Refusal};
 use crate::decode::LabelBytes;
 use crate::known::{KnownSeries, Learned};
 use crate::otlp::Ending;
-use crate::twins::Twins;
+use crate::twins::{self, Twins};
 use crate::verdict::Rejections;
 use model::{GenerationList, Matcher, Timestamp};
 use relabel::Relabel;
@@ -62,6 +62,15 @@ impl<'a> SplitRules<'a> {
     /// Tells what becomes of labels from what becomes of them under other rules.
     pub(super) fn fingerprint(&self) -> u64 {
         self.relabel.fingerprint() ^ u64::from(self.follows_twins) ^ (u64::from(self.counts_pairs_once) << 1)
+    }
+
+    /// Removes the labels that tell the replicas of an HA pair apart, and returns the cluster and the replica if there are any.
+    pub(super) fn take_twin<'l>(&self, labels: &mut Vec<LabelBytes<'l>>) -> Option<(&'l str, &'l str)> {
+        let (cluster, replica) = self.follows_twins.then(|| twins::take_from(labels))??;
+        if self.counts_pairs_once {
+            twins::merge_replicas(labels, replica);
+        }
+        Some((cluster, replica))
     }
 }
 

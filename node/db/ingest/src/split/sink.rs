@@ -9,7 +9,6 @@ use crate::admit::{Refusal, admit_labels};
 use crate::decode::{LabelBytes, Version};
 use crate::known::{Entry, Key, Lookup};
 use crate::otlp::endings::{Ending, Selector};
-use crate::twins;
 use crate::verdict::REFUSALS_LISTED_MAX;
 use model::labels::quote;
 use model::{Labels, Sample, Timestamp};
@@ -221,7 +220,7 @@ impl Sink<'_> {
         let values = shortened_values(&whole, rules.admit, origin);
         let mut stored = with_values(&whole, &values);
         admit_labels(&mut stored, whole.len(), rules.admit).ok()?;
-        let twin = if rules.follows_twins { twins::take_from(&mut stored) } else { None };
+        let twin = rules.take_twin(&mut stored);
         let replica = twin.map(|(_, replica)| replica.to_owned());
         let count = stored.len();
         let texts = texts_of(&mut stored, count)?;
