@@ -148,9 +148,14 @@ impl Claim {
         standing
     }
 
+    /// Returns how much of `bytes` lies beyond the size of the pool.
+    pub(crate) fn beyond_pool_bytes(&self, bytes: usize) -> usize {
+        bytes.saturating_sub(self.pool.size_bytes)
+    }
+
     /// Returns how much of the growth to `bytes` lies beyond the size of the pool.
     pub(crate) fn excess_bytes(&self, bytes: usize) -> usize {
-        let excess_bytes = bytes.saturating_sub(self.pool.size_bytes);
+        let excess_bytes = self.beyond_pool_bytes(bytes);
         if excess_bytes == 0 { 0 } else { excess_bytes.min(bytes.saturating_sub(self.pool.ledger.lock().bytes(self.id))) }
     }
 

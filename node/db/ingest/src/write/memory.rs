@@ -51,8 +51,7 @@ impl Reservation {
             return Ok(());
         }
         let refusal = WriteError::NoFreeMemory { bytes: excess_bytes, retry_after: RETRY_AFTER };
-        // A claim that has shrunk and grows again takes its earlier excess again.
-        if !self.excess.try_set((self.excess.bytes() + excess_bytes).min(bytes as u64), 0) {
+        if !self.excess.try_set(self.claim.beyond_pool_bytes(bytes) as u64, 0) {
             return Err(refusal);
         }
         let mut free_bytes = self.free_memory_bytes.clone();

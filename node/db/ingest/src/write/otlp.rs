@@ -77,7 +77,8 @@ impl OtlpRequest {
             let expected = body.len();
             body = convert(node, &reservation, body, expected, json::to_protobuf).await?;
         }
-        let budget = (EXPANSION * body.len()).clamp(BUDGET_BYTES_MIN, EXPANDED_BYTES_MAX);
+        // A small node would refuse a larger guess for a request that fits.
+        let budget = (EXPANSION * body.len()).clamp(BUDGET_BYTES_MIN, EXPANDED_BYTES_MAX / 2);
         reservation.grow_to(body.len() + budget).await?;
         let now_ms = node.cluster().time().estimate().unwrap_or_else(|_| node.cluster().clock().now_ms());
         let lookback_ms = i64::try_from(node.cluster().config().query.lookback_delta.as_millis()).unwrap_or(i64::MAX);

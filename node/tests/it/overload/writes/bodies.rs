@@ -98,6 +98,10 @@ fn field(tag: u32, bytes: &[u8]) -> Vec<u8> {
 
 /// One gauge whose points are all of different series, and take nearly the most that a request may have after translation.
 pub(super) fn otlp_protobuf() -> Upload {
+    otlp_of(DECODED_BYTES)
+}
+
+pub(super) fn otlp_of(bytes: usize) -> Upload {
     let time_ns = now_ms().unsigned_abs() * 1_000_000;
     let point = |number: usize| {
         let mut point = field(7, &[field(1, b"number"), field(2, &field(1, format!("{number:0160}").as_bytes()))].concat());
@@ -105,7 +109,7 @@ pub(super) fn otlp_protobuf() -> Upload {
         prost::encoding::double::encode(4, &1.0, &mut point);
         field(1, &point)
     };
-    let metric = [field(1, b"gauge"), field(5, &fill(DECODED_BYTES, point))].concat();
+    let metric = [field(1, b"gauge"), field(5, &fill(bytes, point))].concat();
     Upload::plain(OTLP_PATH, "application/x-protobuf", field(1, &field(2, &field(2, &metric))))
 }
 
