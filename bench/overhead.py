@@ -180,7 +180,7 @@ def late(args: argparse.Namespace) -> Figures:
 
         def write(**flags: int) -> dict[str, float]:
             """Writes to both servers at once and at one rate, so that both meet the same speed of the machine."""
-            results = pool.map(partial(write_all, args, rate=LATE_RATE, **flags), servers.values())
+            results = pool.map(lambda server: write_all(args, server, rate=LATE_RATE, **flags), servers.values())
             return {name: result[CPU] for name, result in zip(servers, results, strict=True)}
 
         for server in servers.values():
