@@ -21,7 +21,7 @@
 //! SetBudgets:    see `budgets`
 //! EnableVersion: version u8
 //! SetHaFailoverTimeout: timeout_ms + 1 as n, or 0 for the default
-//! InheritElections, SetHaKeepUnmatched: see `ha`
+//! InheritElections, SetHaKeepUnmatched, FollowElection: see `ha`
 //! Import:        time i64 | batch_id u128 | hash u64 | generation u64 | batch (see `import`)
 //! LimitedImport: time i64 | batch_id u128 | hash u64 | generation u64 | limit u64 | share u64 | batch
 //! StepBack:      time i64
@@ -64,7 +64,7 @@ pub use continuing::Continuing;
 pub use delete::{DayDigest, Delete, DeleteError, MATCHERS_BYTES_MAX, day_digest, delete};
 pub(crate) use delete::{put_matchers, read_matchers};
 pub(crate) use forget::{ForgetSeries, encode_id_range, id_ranges, read_id_range};
-pub(crate) use ha::InheritElections;
+pub(crate) use ha::{InheritElections, follow_election};
 pub use ha::{inherit_elections, set_ha_keep_unmatched};
 pub(crate) use origin::LeftOut;
 pub use origin::{Origin, Twin};
@@ -123,6 +123,7 @@ enum Kind {
     ColdExpire = 37,
     UndoableDelete = 38,
     Settle = 39,
+    FollowElection = 40,
 }
 
 /// Why an entry cannot be applied by this binary.
@@ -243,6 +244,7 @@ pub(crate) enum Entry<'a> {
     SetHaFailoverTimeout { timeout_ms: Option<u32> },
     SetHaKeepUnmatched { is_enabled: bool },
     InheritElections(InheritElections<'a>),
+    FollowElection { time_ms: Timestamp, twin: Twin<'a> },
     Import { time_ms: Timestamp, key: PartKey, quota: Option<Budget>, batch: Batch<'a> },
 }
 
@@ -332,6 +334,9 @@ impl<'a> Entry<'a> {
             k if k == Kind::SetHaFailoverTimeout as u8 => Self::SetHaFailoverTimeout { timeout_ms: read_optional_ms(&mut r)? },
             k if k == Kind::SetHaKeepUnmatched as u8 => Self::SetHaKeepUnmatched { is_enabled: ha::read_keep_unmatched(&mut r)? },
             k if k == Kind::InheritElections as u8 => Self::InheritElections(InheritElections::read(&mut r)?),
+            k if k == Kind::FollowElection as u8 => {
+                Self::FollowElection { time_ms: i64::from_le_bytes(r.array()?), twin: Twin { cluster: r.text()?, replica: r.text()? } }
+            }
             kind => {
                 let (time_ms, entry) = ColdEntry::read(kind, &mut r)?.ok_or(EntryError::UnknownKind { kind })?;
                 Self::Cold { time_ms, entry }

@@ -26,7 +26,6 @@ use crate::wire::{put_bytes, put_varint};
 use bytes::Bytes;
 use model::hash::Identity;
 use model::limits::ENTRY_BYTES_TARGET;
-use model::replicas::replica_label_values;
 use model::{Labels, Timestamp};
 use std::collections::HashMap;
 
@@ -68,9 +67,9 @@ impl HaReplica {
         xxhash_rust::xxh3::xxh3_64_with_seed(name.as_bytes(), placement_key)
     }
 
-    /// Whether a [second label](model::replicas::has_replica_label) of a series names the replica with this ID.
+    /// As [`model::replicas::repeats_name`], for the replica with this ID.
     pub(crate) fn is_named_in(labels: &Labels, id: u64, placement_key: u64) -> bool {
-        replica_label_values(labels.iter()).any(|name| Self::id(name, placement_key) == id)
+        labels.iter().any(|(_, name)| Self::id(name, placement_key) == id)
     }
 
     /// Whether the names of two IDs have the same number of parts. Otherwise both may name one server.

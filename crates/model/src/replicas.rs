@@ -1,6 +1,6 @@
 //! What routers, shards and the import tool agree on when they merge the samples of HA replicas.
 
-use crate::Timestamp;
+use crate::{Labels, Timestamp};
 
 /// The furthest that a sample of one replica covers those of another: half of the default lookback of queries. Longer scrape intervals are
 /// more likely outages.
@@ -29,16 +29,10 @@ pub fn operator_shard(replica: &str) -> Option<&str> {
     [shard, ordinal].iter().all(|number| number.parse::<u32>().is_ok()).then_some(shard)
 }
 
-/// Whether a series has a second label that is meant to name its replica, such as `prometheus_replica`. Each replica then sends other
-/// series for the same targets. A label such as `pod` can have the name by chance, because the replicas scrape each other.
+/// Whether any label of a series has the name of its replica. The other replica may then send the same target as another series.
 #[must_use]
-pub fn has_replica_label<'a>(labels: impl Iterator<Item = (&'a str, &'a str)>, replica: &str) -> bool {
-    replica_label_values(labels).any(|value| value == replica)
-}
-
-/// Returns the values that [`has_replica_label`] compares.
-pub fn replica_label_values<'a>(labels: impl Iterator<Item = (&'a str, &'a str)>) -> impl Iterator<Item = &'a str> {
-    labels.filter(|(name, _)| name.contains("replica")).map(|(_, value)| value)
+pub fn repeats_name(labels: &Labels, replica: &str) -> bool {
+    labels.iter().any(|(_, value)| value == replica)
 }
 
 #[cfg(test)]

@@ -72,12 +72,13 @@ async fn c10_by_default_every_target_of_sharded_pairs_counts_once() {
     caller.succeed(Method::PUT, "/workspaces/default/ingest-rules", format!("ha_failover_timeout: {TIMEOUT_MS}ms")).await;
     let (start_ms, rounds) = (now_ms() - 5 * TIMEOUT_MS, 6);
     let operator = ["prometheus-k8s", "prometheus-k8s-shard-1", "prometheus-k8s-shard-2"];
-    let setups: [(&[&str], Option<&str>, bool); 7] = [
+    let setups: [(&[&str], Option<&str>, bool); 8] = [
         (&operator[..2], None, true),
         (&operator, Some("prometheus_replica"), true),
         (&[operator[1], operator[0]], Some("prometheus_replica"), true),
         (&operator[..1], Some("prometheus_replica"), true),
         (&operator, Some("replica"), true),
+        (&[operator[1], operator[0]], Some("sender"), true),
         (&["host"], Some("source"), true),
         // These names do not tell the pairs apart, so the series of the second are stored once they are found unmatched.
         (&["first", "second"], None, false),
@@ -125,4 +126,28 @@ async fn c10_a_pair_with_prometheus_replica_counts_once_whichever_replica_each_s
         }
     }
     assert_eq!(caller.result(0, "count(count by (instance) (up) == 1)", now_ms() + 1).await[0]["value"][1], "40");
+}
+
+/// As above, but the label stays, so the two copies of a target are in different shards.
+#[tokio::test]
+async fn c10_all_shards_come_to_follow_one_replica_of_a_pair_whose_other_label_is_kept() {
+    let dir = tempfile::tempdir().unwrap();
+    let up = Up::ready(3, &dir, &["--cluster.initial-shards=8", "--self-metrics.interval=0"]);
+    let caller = Caller::new(&up);
+    wait_level(&caller);
+    let scrape = async |target: i64, ordinal: i64| {
+        let (replica, instance) = (format!("prometheus-{ordinal}"), target.to_string());
+        let labels = [("__name__", "up"), ("__replica__", &replica), ("cluster", "eu"), ("instance", &instance), ("pod", &replica)];
+        assert!(caller.write(0, "/api/v1/write", vec![series(&labels, &[(now_ms(), 1.0)])]).await.0.is_success());
+    };
+    let is_each_stored_once = async || {
+        let since_ms = now_ms();
+        for target in 0..100 {
+            scrape(target, target % 2).await;
+            scrape(target, 1 - target % 2).await;
+        }
+        let counts = caller.result(0, &format!("count by (pod) (timestamp(up) * 1000 >= {since_ms} - 0.5)"), now_ms() + 1).await;
+        (counts.as_array().unwrap().len() == 1 && counts[0]["value"][1] == "100").then_some(())
+    };
+    eventually_async("one replica has all targets", is_each_stored_once).await;
 }

@@ -78,7 +78,7 @@ async fn c10_the_backlogs_of_an_ha_pair_count_once() {
     for (replica, offset_ms, status) in [("a", 0, StatusCode::NO_CONTENT), ("b", 7000, StatusCode::ACCEPTED)] {
         let labels = [("__name__", "m"), ("__replica__", replica), ("cluster", "eu")];
         assert_eq!(caller.write(0, "/api/v1/write", vec![series(&labels, &scrapes(offset_ms))]).await.0, status);
-        let named = [("__name__", "named"), labels[1], labels[2], ("replica", replica)];
+        let named = [("__name__", "named"), labels[1], labels[2], ("pod", replica)];
         assert_eq!(caller.write(0, "/api/v1/write", vec![series(&named, &scrapes(offset_ms))]).await.0, status);
     }
     assert_eq!(stored(caller, "m", now).await, scrapes(0));

@@ -3,9 +3,10 @@
 //! ```text
 //! InheritElections:   time i64 | cluster | elections n, (length n | election)*      (see `state::elections::inherit`)
 //! SetHaKeepUnmatched: is enabled u8
+//! FollowElection:     time i64 | cluster | replica                                 (from feature level 13 on)
 //! ```
 
-use super::{Kind, begin};
+use super::{Kind, Twin, begin};
 use crate::error::Corruption;
 use crate::state::InheritedElection;
 use crate::wire::{Reader, put_bytes, put_varint};
@@ -45,6 +46,15 @@ pub fn inherit_elections(time_ms: Timestamp, cluster: &str, elections: &[Bytes])
         put_bytes(&mut out, election);
     }
     Ok(out.into())
+}
+
+/// Encodes the entry that elects a replica because another shard has.
+pub(crate) fn follow_election(time_ms: Timestamp, twin: Twin<'_>) -> Bytes {
+    let mut out = begin(Kind::FollowElection);
+    out.extend_from_slice(&time_ms.to_le_bytes());
+    put_bytes(&mut out, twin.cluster.as_bytes());
+    put_bytes(&mut out, twin.replica.as_bytes());
+    out.into()
 }
 
 /// Encodes the entry that decides whether a shard stores series that the elected HA replica does not send.

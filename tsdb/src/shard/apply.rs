@@ -225,6 +225,10 @@ impl Shard {
                 }
             }
             Entry::InheritElections(entry) => self.inherit_elections(replicated, entry),
+            Entry::FollowElection { time_ms, twin } => {
+                replicated.advance(time_ms);
+                self.follow_election(replicated, twin);
+            }
             Entry::Open { placement_key, generations } => {
                 replicated.map.open(placement_key, generations);
                 self.told.all(replicated);

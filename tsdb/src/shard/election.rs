@@ -1,13 +1,15 @@
 //! Applies the parts and entries that can change the elected HA replica (`invariants.md` C10).
 
 use super::Shard;
-use crate::entry::{EntryPart, InheritElections, RulesVersion, Twin};
+use crate::entry::{self, EntryPart, InheritElections, RulesVersion, Twin};
 use crate::error::Corruption;
 use crate::import::HaReplica;
 use crate::metrics;
-use crate::state::{ElectionTimes, Heard, Replicated, SeriesGap};
+use crate::state::{ElectionTimes, Heard, InheritedElection, Replicated, SeriesGap};
+use bytes::Bytes;
 use model::Timestamp;
 use model::replicas::operator_shard;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// How long the election of a silent cluster is kept. Its replicas need it to join their backlogs when they return.
@@ -27,6 +29,30 @@ impl Shard {
         self.told.is_awaiting_elected(now_ms, twin) && self.rules_version() >= RulesVersion::V6
     }
 
+    /// Whether the sender is a standby that the election of another shard could put in place of the elected replica.
+    #[must_use]
+    pub fn may_follow(&self, now_ms: Timestamp, twin: Twin<'_>) -> bool {
+        self.rules_version() >= RulesVersion::V7 && self.would_pass_over(now_ms, twin)
+    }
+
+    /// Returns the entry that elects a standby, if it is current in the [`Shard::election`] of another shard.
+    #[must_use]
+    pub fn follow_entry(&self, now_ms: Timestamp, twin: Twin<'_>, election: &[u8]) -> Option<Bytes> {
+        let (election, times) = (InheritedElection::decode(election).ok()?, self.told.election_times(twin.cluster)?);
+        let is_due = election.is_held_by(twin.replica, now_ms.saturating_sub(times.timeout_ms)) && self.may_follow(now_ms, twin);
+        is_due.then(|| entry::follow_election(now_ms, twin))
+    }
+
+    /// Elects a replica, as after a failover.
+    pub(super) fn follow_election(&self, state: &mut Replicated, twin: Twin<'_>) {
+        let Some(rival) = rival(state, twin) else { return };
+        let covered_ms = covered_ms(state, twin.cluster, Some(rival));
+        state.elections.replace(state.time_ms, twin);
+        metrics::count_election(self.store().identity().workspace.as_str());
+        hand_over(state, twin.cluster, Some(rival), covered_ms, state.time_ms);
+        self.told.elections(state, twin.cluster);
+    }
+
     /// Whether apply needs the rows of a standby, because they may fill the gaps of a failover or overtake the elected replica.
     pub(crate) fn needs_standby_rows(&self, now_ms: Timestamp, cluster: &str, oldest_ms: Timestamp, newest_ms: Timestamp) -> bool {
         self.told.election_times(cluster).is_some_and(|times| Some(oldest_ms) < times.began_ms || times.is_overtaken(now_ms, newest_ms))
@@ -35,7 +61,7 @@ impl Shard {
     /// Returns whether the sender of a part is the elected replica, or becomes it.
     pub(super) fn hear(&self, state: &mut Replicated, twin: Twin<'_>, part: &EntryPart<'_>) -> Result<bool, Corruption> {
         let now_ms = state.time_ms;
-        let rival = elected(state, twin.cluster).filter(|elected| *elected != HaReplica::id(twin.replica, state.map.placement_key));
+        let rival = rival(state, twin);
         let newest_ms = if rival.is_some() && part.left_out.is_none() { newest_in(part, state.accepted_until_ms())? } else { None };
         let resumed_ms = if rival.is_none() { resumption(state, twin.cluster, part)? } else { None };
         let covered_ms = covered_ms(state, twin.cluster, rival);
@@ -101,8 +127,9 @@ fn skipped_from_ms(state: &Replicated, cluster: &str) -> Option<Timestamp> {
     (state.rules_version >= RulesVersion::V7 && from_ms < state.time_ms).then_some(from_ms)
 }
 
-/// Records that the elected replica of `cluster` has imported a backlog from `first_ms` to `last_ms` into the series `sid`.
-pub(super) fn note_backlog(state: &mut Replicated, cluster: &str, sid: u32, (first_ms, last_ms): (Timestamp, Timestamp)) {
+/// Records that the elected replica of `cluster` has imported a backlog into the series `sid`.
+pub(super) fn note_backlog(state: &mut Replicated, cluster: &str, sid: u32, range_ms: &RangeInclusive<Timestamp>) {
+    let first_ms = *range_ms.start();
     if skipped_from_ms(state, cluster).is_some_and(|from_ms| from_ms < first_ms) {
         // A handover at the time of the samples would expire at once. Its gaps end it.
         hand_over(state, cluster, None, covered_ms(state, cluster, None), state.time_ms);
@@ -111,7 +138,7 @@ pub(super) fn note_backlog(state: &mut Replicated, cluster: &str, sid: u32, (fir
         let gap = SeriesGap { after_ms: SeriesGap::NO_SAMPLE_MS, before_ms: first_ms };
         Arc::make_mut(&mut state.handovers.0[at].gaps).insert(sid, gap);
     }
-    state.elections.cover(cluster, last_ms);
+    state.elections.cover(cluster, *range_ms.end());
 }
 
 /// Records that the elected replica of `cluster` has sent samples that its predecessor covers. If it has stored none yet, its backlog
@@ -145,6 +172,11 @@ fn allow_clusters(state: &mut Replicated) {
 fn elected(state: &Replicated, cluster: &str) -> Option<u64> {
     let replica = state.elections.elected_replica(cluster).filter(|_| state.rules_version >= RulesVersion::V6)?;
     Some(HaReplica::id(replica, state.map.placement_key))
+}
+
+/// The hash of the elected replica, if that is not the sender.
+fn rival(state: &Replicated, twin: Twin<'_>) -> Option<u64> {
+    elected(state, twin.cluster).filter(|elected| *elected != HaReplica::id(twin.replica, state.map.placement_key))
 }
 
 /// Returns the newest sample of the replicas that cannot fill a handover from `deposed`, which is about to begin.

@@ -74,16 +74,17 @@ impl Shard {
             let (stored, mut around) = (store.read(section, 0)?, None);
             for series in section {
                 let existing = Existing::of(self, series, &stored, 0);
-                let mut comparison = importer.compare_with_election(state, series)?;
-                if comparison.is_none() && series.ha_replica.is_some() && existing.slot.is_some() {
+                let mut comparison = Comparison::default();
+                if series.ha_replica.is_some() && existing.slot.is_some() {
                     importer.note_unnamed(state);
                     let around = match &mut around {
                         Some(around) => around,
                         unread @ None => unread.insert(store.read(section, REACH_MS)?),
                     };
-                    comparison = Some(importer.compare(state, series, Existing::of(self, series, around, REACH_MS))?);
+                    comparison = importer.compare(state, series, Existing::of(self, series, around, REACH_MS))?;
                 }
-                importer.series(state, series, existing, &comparison.unwrap_or_default())?;
+                importer.compare_with_election(state, series, &mut comparison)?;
+                importer.series(state, series, existing, &comparison)?;
             }
         }
         drop(store);
@@ -192,7 +193,7 @@ impl<'a> Importer<'a> {
         let backlog = series.is_backlog.then(|| BacklogSamples::of(self, state, existing.slot, &pages)).transpose()?;
         self.store(state, series, existing.slot, labels, pages)?;
         let stored_ms = range_ms.filter(|_| self.verdict.accepted > accepted);
-        self.note_in_election(state, comparison, sid, stored_ms);
+        self.note_in_election(state, comparison, sid, stored_ms.map(|(first_ms, last_ms)| first_ms..=last_ms));
         if let Some(range_ms) = stored_ms {
             match backlog {
                 Some(backlog) => {

@@ -15,7 +15,7 @@ use crate::record::Item;
 use crate::resolve::PartError;
 use crate::rows::{Row, RowError, Rows, labels_of};
 use crate::state::SeriesOwner;
-use model::replicas::{has_replica_label, operator_shard};
+use model::replicas::{operator_shard, repeats_name};
 use model::{Labels, Timestamp};
 use std::collections::BTreeSet;
 use suspects::{Sighting, SuspectKey};
@@ -77,7 +77,7 @@ impl Shard {
             let Some(sent_ms) = newest_in(&row)? else { continue };
             let labels = || self.labels_of_row(&head, slot, &row);
             // The elected replica is not going to send this series, so its first scrapes need not be lost.
-            if has_other_targets && slot.is_none() && !has_replica_label(labels()?.iter(), twin.replica) {
+            if has_other_targets && slot.is_none() && !repeats_name(&labels()?, twin.replica) {
                 ordinals.insert(row.ordinal);
                 continue;
             }
@@ -91,8 +91,8 @@ impl Shard {
                 suspects.add_example(key, UnmatchedExample { series, cluster: twin.cluster.into(), replica: twin.replica.into(), elected });
             }
             // The elected replica probably sends such a series too, with its own name.
-            let repeats_name = || Ok::<_, PartError>(labels()?.iter().any(|(_, value)| value == twin.replica));
-            if kept.is_enabled() && !(counts_pairs_once && suspects.repeats_name(key, repeats_name)?) {
+            let is_named = || Ok::<_, PartError>(repeats_name(&labels()?, twin.replica));
+            if kept.is_enabled() && !(counts_pairs_once && suspects.repeats_name(key, is_named)?) {
                 ordinals.insert(row.ordinal);
             }
         }

@@ -56,7 +56,7 @@ pub(super) fn show_status(status: &IngestStatus) -> String {
         let _ = write!(out, "\n  {}\n    from {}, while {} is elected", escaped(&one.series), escaped(&one.replica), escaped(&one.elected));
     }
     out + "\nGive unrelated senders different values of `cluster`, or set `ha_keep_unmatched: true` in the ingest rules. \
-           If a label names each replica of a pair, remove it with a `labeldrop` rule."
+           No action is needed for a pair with a label that names each replica."
 }
 
 /// Rules as a file that can be set again, or what a dry run found.

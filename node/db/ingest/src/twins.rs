@@ -4,7 +4,7 @@
 //! It is decided for each series, so that a request may hold those of several pairs and of none. `__replica__` is no part of what is stored.
 
 use super::decode::LabelBytes;
-use model::replicas::{has_replica_label, operator_shard};
+use model::replicas::operator_shard;
 use std::sync::Arc;
 use storage::shard::twin::Twin;
 
@@ -42,11 +42,11 @@ pub(crate) fn merge_replicas<'l>(labels: &mut Vec<LabelBytes<'l>>, replica: &'l 
 }
 
 /// Returns the HA cluster of a series that only the replicas of one shard of the Prometheus Operator can stand in for, because a label
-/// names its replica. Each such shard needs an election of its own.
+/// names one of them. Each such shard needs an election of its own. A series that both send has the same cluster from each.
 pub(crate) fn cluster_of_operator_shard(labels: &[LabelBytes<'_>], cluster: &str, replica: &str) -> Option<String> {
-    let shard = operator_shard(replica)?;
-    let texts = labels.iter().filter_map(|(name, value)| std::str::from_utf8(name).ok().zip(std::str::from_utf8(value).ok()));
-    has_replica_label(texts, replica).then(|| format!("{cluster}/shard-{shard}"))
+    let (shard, pair) = (operator_shard(replica)?, replica.trim_end_matches(|c: char| c.is_ascii_digit()));
+    let names_pair = |value: &[u8]| value.strip_prefix(pair.as_bytes()).is_some_and(|ordinal| ordinal.iter().all(u8::is_ascii_digit));
+    labels.iter().any(|(_, value)| names_pair(value)).then(|| format!("{cluster}/shard-{shard}"))
 }
 
 /// Numbers of twins, from 1; 0 stands for a sender that has none.

@@ -13,6 +13,7 @@ use crate::state::{ImportSource, Minutes, Replicated, SeriesOwner, hour_of, minu
 use model::Timestamp;
 use model::replicas::COVERED_MS_MAX;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -106,29 +107,35 @@ impl Importer<'_> {
         Ok(Comparison { duplicates: if is_covered { imported } else { times.duplicates() }, foreign, election: None })
     }
 
-    /// Returns the duplicates of a backlog whose labels name its replica, or `None` for another series.
+    /// Adds to the duplicates of a backlog whose labels repeat the name of its replica.
     ///
-    /// The other replica has other series, so the election decides. The elected replica stores what follows the samples of its predecessors,
-    /// and any other the gaps that it may fill.
-    pub(super) fn compare_with_election(&mut self, state: &Replicated, series: &BatchSeries<'_>) -> Result<Option<Comparison>, Fault> {
+    /// The other replica may have other series, so the election decides. The elected replica stores what follows the samples of its
+    /// predecessors, and any other the gaps that it may fill.
+    pub(super) fn compare_with_election(
+        &mut self,
+        state: &Replicated,
+        series: &BatchSeries<'_>,
+        comparison: &mut Comparison,
+    ) -> Result<(), Fault> {
         let key = state.map.placement_key;
         let is_examined = series.is_backlog && state.rules_version >= RulesVersion::V7;
-        let Some(HaReplica { cluster: Some(id), replica }) = series.ha_replica.filter(|_| is_examined) else { return Ok(None) };
+        let Some(HaReplica { cluster: Some(id), replica }) = series.ha_replica.filter(|_| is_examined) else { return Ok(()) };
         if !HaReplica::is_named_in(&labels_of(series.labels)?, replica, key) {
-            return Ok(None);
+            return Ok(());
         }
         let find = || state.elections.clusters().find(|cluster| HaReplica::cluster_id(cluster, key) == id).map(Box::from);
-        let Some(cluster) = self.ha_clusters.entry(id).or_insert_with(find).as_deref() else { return Ok(None) };
+        let Some(cluster) = self.ha_clusters.entry(id).or_insert_with(find).as_deref() else { return Ok(()) };
         let is_elected = state.elections.elected_replica(cluster).is_some_and(|elected| HaReplica::id(elected, key) == replica);
         let failover_ms = state.elections.times(cluster).and_then(|times| times.failover_ms);
         let gaps = state.handovers.deposing(cluster, replica).into_iter().flatten().filter(|_| !is_elected);
         let gaps: Vec<_> = gaps.map(|at| state.handovers.0[at].open_ms()).collect();
         let is_own = |t| (is_elected && Some(t) > failover_ms) || gaps.iter().any(|gap| gap.contains(&t));
-        let election = Some(if is_elected { Standing::Elected { cluster: cluster.into() } } else { Standing::Standby });
-        let mut duplicates = Vec::new();
-        series.pages.iter().try_for_each(|page| self.coder.decode_times(page.times, page.count, &mut duplicates))?;
-        duplicates.retain(|t| !is_own(*t));
-        Ok(Some(Comparison { duplicates, foreign: Hours::new(), election }))
+        let mut times = Vec::new();
+        series.pages.iter().try_for_each(|page| self.coder.decode_times(page.times, page.count, &mut times))?;
+        times.retain(|t| !is_own(*t) || comparison.is_duplicate(*t, false));
+        comparison.duplicates = times;
+        comparison.election = Some(if is_elected { Standing::Elected { cluster: cluster.into() } } else { Standing::Standby });
+        Ok(())
     }
 
     /// Returns the hours from the first of `pages` to the last. They have their minutes only if another replica has imported the series
@@ -169,11 +176,11 @@ impl Importer<'_> {
         state: &mut Replicated,
         comparison: &Comparison,
         sid: u32,
-        stored_ms: Option<(Timestamp, Timestamp)>,
+        stored_ms: Option<RangeInclusive<Timestamp>>,
     ) {
         let Some(Standing::Elected { cluster }) = &comparison.election else { return };
         if let Some(range_ms) = stored_ms {
-            note_backlog(state, cluster, sid, range_ms);
+            note_backlog(state, cluster, sid, &range_ms);
             self.shard.told.elections(state, cluster);
         } else if !comparison.duplicates.is_empty() {
             note_repeated(state, cluster);

@@ -16,7 +16,7 @@ const REPLICAS: [&str; 2] = ["a", "b"];
 const RETURN: i64 = 360;
 
 fn named(sender: usize) -> Labels {
-    Labels::from_pairs([("__name__", "m"), ("replica", REPLICAS[sender])])
+    Labels::from_pairs([("__name__", "m"), ("pod", REPLICAS[sender])])
 }
 
 fn with_defaults() -> Replica {
@@ -42,7 +42,7 @@ fn send(replica: &mut Replica, sender: usize, labels: &Labels, minutes: Range<i6
         assert_eq!((verdict.accepted + verdict.deduplicated) as usize, samples.len(), "{verdict:?}");
     };
     if !old.is_empty() {
-        if labels.get("replica").is_some() {
+        if model::replicas::repeats_name(labels, REPLICAS[sender]) {
             write(replica, &[]);
         }
         let mark = HaReplica { cluster: Some(HaReplica::cluster_id("eu", KEY)), replica: HaReplica::id(REPLICAS[sender], KEY) };
@@ -111,5 +111,25 @@ proptest! {
         // The minute of a change can have both replicas.
         prop_assert!(missing.is_empty() && doubled.len() <= 3, "missing {missing:?}, doubled {doubled:?}");
         prop_assert_eq!(replica.full_replay().contents(&[]), contents);
+    }
+
+    /// Both replicas scrape the pod of the first, so its name is in a series that they have in common.
+    #[test]
+    fn c10_a_series_that_names_a_replica_by_chance_is_stored_once_and_whole(elected in 0..2usize, turns in vec((0..2usize, 1..40i64), 0..60)) {
+        let (mut replica, labels) = (with_defaults(), named(0));
+        (0..20).for_each(|minute| send(&mut replica, elected, &labels, minute..minute + 1, T0 + minute * MINUTE_MS + 1000));
+        let (mut next, mut now_ms) = ([20; 2], T0 + RETURN * MINUTE_MS);
+        while replica.shard.wants_tick(now_ms) {
+            let applied_ms = replica.shard.replicated.lock().time_ms;
+            replica.apply(entry::tick(applied_ms + 2000));
+        }
+        for (sender, minutes) in turns.into_iter().chain([(0, 20), (1, 20)].repeat(18)) {
+            let end = (next[sender] + minutes).min(RETURN + 1);
+            send(&mut replica, sender, &labels, next[sender]..end, now_ms);
+            (next[sender], now_ms) = (end, now_ms + 500);
+        }
+        let minutes: Vec<_> = replica.contents(&[])[&labels.to_string()].iter().map(|(t, _)| (t - T0) / MINUTE_MS).collect();
+        prop_assert!(minutes.windows(2).all(|pair| pair[1] - pair[0] <= 3), "{minutes:?}");
+        prop_assert!((RETURN - 6..=RETURN + 3).contains(&(minutes.len() as i64)), "{minutes:?}");
     }
 }

@@ -25,6 +25,11 @@ impl InheritedElection {
         r.end()?;
         Ok(Self(Followed { replica, heard_ms, interval, coverage, tenure }))
     }
+
+    /// Whether `replica` is elected, has been heard after `heard_after_ms`, and is not behind.
+    pub(crate) fn is_held_by(&self, replica: &str, heard_after_ms: Timestamp) -> bool {
+        *self.0.replica == *replica && self.0.heard_ms > heard_after_ms && self.0.tenure.behind_since_ms.is_none()
+    }
 }
 
 impl Elections {

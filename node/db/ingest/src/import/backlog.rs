@@ -11,7 +11,7 @@ use bytes::Bytes;
 use cluster::view::Workspace;
 use futures::future::BoxFuture;
 use model::Timestamp;
-use model::replicas::has_replica_label;
+use model::replicas::repeats_name;
 use std::ops::Range;
 use std::sync::Arc;
 use tsdb::chunk::Samples;
@@ -91,12 +91,12 @@ pub(crate) struct ImportedBacklog {
 }
 
 impl Backlog {
-    /// Returns an empty part for each HA replica that a label such as `prometheus_replica` names. Such series differ between the replicas,
+    /// Returns an empty part for each HA replica whose name is repeated in a label. Such series can differ between the replicas,
     /// so their import follows the election, in which these parts stand for them.
     pub(crate) fn election_parts(&self) -> Vec<ShardWrite> {
         let is_named = |part: &&ShardWrite| {
             let mut labels = Rows::new(&part.rows).flatten().flat_map(|row| labels_of(row.labels));
-            part.twin.as_ref().is_some_and(|twin| labels.any(|labels| has_replica_label(labels.iter(), &twin.replica)))
+            part.twin.as_ref().is_some_and(|twin| labels.any(|labels| repeats_name(&labels, &twin.replica)))
         };
         let empty = |part: &ShardWrite| ShardWrite { rows: Bytes::new(), row_count: 0, sample_count: 0, follows: false, ..part.clone() };
         self.parts.iter().filter(is_named).map(empty).collect()
@@ -168,8 +168,9 @@ impl Pass {
         }
         let labels = labels_of(row.labels).map_err(ImportError::unavailable)?;
         encoder.check_scope(&labels)?;
-        let twin =
-            part.twin.as_ref().filter(|twin| !(self.backlog.keeps_named_replicas && has_replica_label(labels.iter(), &twin.replica)));
+        // A label such as `pod` can have the name by chance, because the replicas scrape each other.
+        let has_replica_label = |replica: &str| labels.iter().any(|(name, value)| value == replica && name.contains("replica"));
+        let twin = part.twin.as_ref().filter(|twin| !(self.backlog.keeps_named_replicas && has_replica_label(&twin.replica)));
         let fate = Fate::Kept(labels, encoder.replica_of(twin.map(|twin| (&*twin.cluster, &*twin.replica))));
         let (mut piece, mut weight) = (Samples::default(), 0);
         for record in records {

@@ -1,14 +1,36 @@
-//! Lets a shard inherit the HA election of other shards around a resharding (`invariants.md` C10).
+//! Keeps the HA elections of the shards of a workspace alike, also around a resharding (`invariants.md` C10).
 
 use super::LocalShard;
 use super::runner::QueuedWrite;
+use super::twin::Twin;
 use crate::StorageHandle;
 use crate::admin::{self, AdminError};
 use futures::future::{BoxFuture, join_all};
+use model::{ShardId, Timestamp};
+use parking_lot::Mutex;
 use raft::ProposeError;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tsdb::error::Corruption;
 use tsdb::shard::ElectionSources;
+
+/// How often a leader asks the first shard about each standby.
+const COMPARISON_MS: i64 = 15_000;
+
+/// The standbys that a leader has asked about in the current period.
+#[derive(Debug, Default)]
+pub(super) struct ComparedStandbys(Mutex<(i64, BTreeSet<Arc<Twin>>)>);
+
+impl ComparedStandbys {
+    /// Adds a standby, and returns whether it is new.
+    fn insert(&self, now_ms: Timestamp, twin: &Arc<Twin>) -> bool {
+        let (period, standbys) = &mut *self.0.lock();
+        if std::mem::replace(period, now_ms / COMPARISON_MS) != *period {
+            standbys.clear();
+        }
+        standbys.insert(Arc::clone(twin))
+    }
+}
 
 /// Why a shard cannot tell which HA replica to follow. The write must be retried.
 #[derive(Debug, thiserror::Error)]
@@ -32,8 +54,8 @@ pub enum InheritError {
 ///
 /// # Errors
 /// See [`InheritError`].
-pub async fn inherit(node: &Arc<StorageHandle>, local: &LocalShard, part: &QueuedWrite) -> Result<(), InheritError> {
-    let Some(twin) = part.twin.as_deref().filter(|_| local.group.is_leader() && !node.cluster().disk_state().is_full()) else {
+pub async fn inherit(node: &Arc<StorageHandle>, local: &Arc<LocalShard>, part: &QueuedWrite) -> Result<(), InheritError> {
+    let Some(twin) = part.twin.as_ref().filter(|_| local.group.is_leader() && !node.cluster().disk_state().is_full()) else {
         return Ok(());
     };
     if !local.shard.has_map() {
@@ -42,11 +64,37 @@ pub async fn inherit(node: &Arc<StorageHandle>, local: &LocalShard, part: &Queue
             .is_some_and(|workspace| workspace.record.generations.len() == 1 && workspace.record.current_shards().contains(&local.id.0));
         return if is_first { Ok(()) } else { Err(InheritError::NoMap) };
     }
+    follow_first_shard(node, local, twin);
     let sources = local.shard.election_sources(node.cluster().time().latest(), &twin.cluster, part.generation, &part.rows);
     if sources.shards.is_empty() {
         return Ok(());
     }
     copy_elections(node, local, &twin.cluster, sources).await
+}
+
+/// Elects a standby in the background if the first shard of the workspace has elected it. No write waits for that shard.
+fn follow_first_shard(node: &Arc<StorageHandle>, local: &Arc<LocalShard>, twin: &Arc<Twin>) {
+    let now_ms = node.cluster().time().latest();
+    let generations = local.shard.generations();
+    let current = generations.iter().rfind(|generation| generation.from_ms <= now_ms);
+    let Some(&first) = current.and_then(|current| current.shards.first()).filter(|first| **first != local.id) else { return };
+    if local.shard.may_follow(now_ms, twin.borrowed()) && local.compared_standbys.insert(now_ms, twin) {
+        let (handle, local, twin) = (Arc::clone(node), Arc::clone(local), Arc::clone(twin));
+        node.cluster().tasks().spawn("comparison of HA elections", async move {
+            if let Err(error) = follow(&handle, &local, &twin, first).await {
+                tracing::debug!(shard = %local.id, %error, "an HA election was not compared with that of the first shard");
+            }
+        });
+    }
+}
+
+async fn follow(node: &Arc<StorageHandle>, local: &LocalShard, twin: &Twin, first: ShardId) -> Result<(), InheritError> {
+    let election = admin::ha_election(node, local.workspace.as_str(), first, &twin.cluster).await?;
+    if let Some(entry) = election.and_then(|election| local.shard.follow_entry(node.cluster().time().latest(), twin.borrowed(), &election))
+    {
+        local.group.propose(entry, Some(local.group.status().term)).await?;
+    }
+    Ok(())
 }
 
 /// Boxed, because every write would otherwise carry the state of an RPC.

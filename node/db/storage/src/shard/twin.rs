@@ -15,6 +15,10 @@ impl Twin {
     /// The same, as storage knows it.
     #[must_use]
     pub fn origin(&self) -> Origin<'_> {
-        Origin::Twin(tsdb::entry::Twin { cluster: &self.cluster, replica: &self.replica })
+        Origin::Twin(self.borrowed())
+    }
+
+    pub(super) fn borrowed(&self) -> tsdb::entry::Twin<'_> {
+        tsdb::entry::Twin { cluster: &self.cluster, replica: &self.replica }
     }
 }

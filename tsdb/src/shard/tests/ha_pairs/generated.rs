@@ -113,4 +113,32 @@ proptest! {
         prop_assert_eq!(workspace.unmatched_count(), missing.len() as u64);
         prop_assert_eq!(workspace.examples().into_iter().map(|example| example.series).collect::<BTreeSet<_>>(), missing);
     }
+
+    /// While the faults last, each request reaches only some series, so the shards elect and fail over at different times.
+    #[test]
+    fn c10_shards_that_have_elected_different_replicas_soon_agree_and_leave_no_gap(
+        reached in vec([any::<u32>(), any::<u32>()], 1..20),
+        checkpoint_at in 0..24i64,
+    ) {
+        let mut workspace = HaWorkspace::new(RulesVersion::NEWEST, &[Reshard { from_ms: T0 - 4 * HOUR, shards: 4 }]);
+        let (calm_from, all) = (reached.len() as i64, 0..32u32);
+        for (n, masks) in (0..).zip(reached.into_iter().chain([[u32::MAX; 2]; 12])) {
+            for (replica, mask) in masks.into_iter().enumerate() {
+                let now_ms = T0 + n * SCRAPE + 3001 * replica as i64;
+                let numbers = all.clone().filter(|number| mask == u32::MAX || (mask >> number & 1 == 1 && mask % 8 == number % 8));
+                workspace.write(REPLICAS[replica], now_ms, numbers, counter(now_ms, now_ms));
+                workspace.follow_first_shard(REPLICAS[replica], now_ms);
+            }
+            if n == checkpoint_at {
+                workspace.restore_from_checkpoints();
+            }
+        }
+        let mut senders = BTreeSet::new();
+        for samples in all.map(|number| workspace.samples(number)) {
+            let calm: Vec<i64> = samples.iter().map(|sample| sample.timestamp_ms - T0).filter(|t| *t >= calm_from * SCRAPE).collect();
+            prop_assert!(calm.len() >= 11 && first_fall(&samples).is_none(), "{calm:?}");
+            senders.extend(calm.iter().filter(|t| **t >= (calm_from + 2) * SCRAPE).map(|t| t % SCRAPE));
+        }
+        prop_assert_eq!(senders.len(), 1);
+    }
 }

@@ -91,6 +91,16 @@ impl HaWorkspace {
         }
     }
 
+    /// Lets each shard elect `replica` if the first shard has, as its leader does after a write of a standby.
+    pub(super) fn follow_first_shard(&mut self, replica: &str, now_ms: i64) {
+        let Some(election) = self.shards[0].election("eu") else { return };
+        for shard in self.shards.clone() {
+            if let Some(entry) = shard.follow_entry(now_ms, Twin { cluster: "eu", replica }, &election) {
+                self.apply(&shard, &entry);
+            }
+        }
+    }
+
     /// The samples of a series in all shards, by time.
     pub(super) fn samples(&self, number: u32) -> Vec<Sample> {
         let matchers = [Matcher::equal("instance", format!("host-{number}"))];
