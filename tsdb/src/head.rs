@@ -10,6 +10,7 @@
 mod chunk;
 mod cow;
 mod ended;
+mod evicted;
 mod line;
 mod lines;
 mod lookup;
@@ -34,6 +35,7 @@ pub(crate) use series::{Series, SeriesTable};
 use crate::postings::Pairs;
 use cow::PAGE;
 use ended::{Ended, EndedSeries};
+use evicted::EvictedSeries;
 use lines::Lines;
 use lookup::{FpTable, SidMap};
 use model::{Sample, Timestamp};
@@ -59,6 +61,7 @@ pub(crate) struct Head {
     by_sid: SidMap,
     recent: Recent,
     ended: EndedSeries,
+    pub(crate) evicted: EvictedSeries,
     /// The lowest is taken first: series that come together lie one behind the other, as their sender repeats them, and pages get free.
     free: BinaryHeap<Reverse<u32>>,
     /// Pages of free slots that take no memory.
@@ -117,6 +120,7 @@ impl Head {
     pub(crate) fn remove(&mut self, slot: u32) -> Option<(u32, u128)> {
         let Series { sid, fp128, pairs, .. } = self.series.get(slot)?;
         self.pair_bytes -= pairs.0.len() as u64;
+        self.note_evicted(sid, slot);
         self.series.set(slot, Series::VACANT);
         self.change(slot, |line| *line = Line::default());
         self.by_fp.remove(fp128, slot);
@@ -125,6 +129,12 @@ impl Head {
         self.free.push(Reverse(slot));
         self.live -= 1;
         Some((sid, fp128))
+    }
+
+    fn note_evicted(&mut self, sid: u32, slot: u32) {
+        if let Some(latest_ms) = self.line(slot).and_then(Line::latest_ms) {
+            self.evicted.add(sid, latest_ms);
+        }
     }
 
     /// Moves the series in `slot`, if there is one, into the lowest free slot.
@@ -147,6 +157,7 @@ impl Head {
     /// Makes room for series that are about to leave at an entry time: as many of them are kept in mind as the head held lately.
     pub(crate) fn make_room_for_ended(&mut self, time_ms: Timestamp) {
         self.ended.make_room(time_ms, self.live);
+        self.evicted.expire(time_ms);
     }
 
     /// What is still known of a series that left and is about to return.
@@ -171,6 +182,7 @@ impl Head {
         self.by_fp.remove(fp128, slot);
         // The leader also finds series by comparing the hash in a slot, and the table is rebuilt from these. A second call changes nothing.
         self.series.set(slot, Series { sid, metric, fp128: fp128 | u128::MAX << 64, placement, pairs: Pairs(&pairs) });
+        self.note_evicted(sid, slot);
         self.change(slot, Line::forget_newest);
         self.recent.set(slot, None);
     }
@@ -263,6 +275,23 @@ impl Head {
         self.recent.unsure_in(after_ms, to_ms, most)
     }
 
+    /// Whether a series is in the head and may have a sample after `after_ms`. Does not touch its line.
+    pub(crate) fn continues_after(&self, sid: u32, after_ms: Timestamp) -> bool {
+        let Some(slot) = self.slot_of_sid(sid) else { return false };
+        let has_ended = self.recent.has_ended(slot, after_ms);
+        debug_assert!(!has_ended || self.line(slot).and_then(Line::latest_ms) <= Some(after_ms), "series {sid} goes on after {after_ms}");
+        !has_ended
+    }
+
+    /// Returns the series of which only parts can tell whether they have a sample in (`after_ms`, `to_ms`].
+    pub(crate) fn doubtful_in(&self, after_ms: Timestamp, to_ms: Timestamp) -> RoaringBitmap {
+        let is_open =
+            |slot: u32| self.line(slot).and_then(Line::open).is_some_and(|(open, _)| open.first_ms() <= to_ms && open.last_ms() > after_ms);
+        let unsure = self.unsure_in(after_ms, to_ms, usize::MAX).into_iter().flatten();
+        let slots = unsure.filter(|slot| !self.recent.has_ended(*slot, after_ms) && !is_open(*slot));
+        slots.filter_map(|slot| self.series(slot)).map(|series| series.sid).collect()
+    }
+
     /// Slots in use or free.
     pub(crate) fn slot_count(&self) -> u32 {
         self.lines.len()
@@ -276,7 +305,7 @@ impl Head {
     /// Bytes the head takes, roughly; label text is the index's.
     pub(crate) fn bytes(&self) -> u64 {
         let slots = u64::from(self.lines.len()) - self.pages_given_up * PAGE as u64;
-        slots * SLOT_BYTES + self.pair_bytes + self.sample_bytes + self.ended.bytes()
+        slots * SLOT_BYTES + self.pair_bytes + self.sample_bytes + self.ended.bytes() + self.evicted.bytes()
     }
 
     /// Returns the series as they are now, and keeps their lines readable by [`Head::next_frozen`] until [`Head::thaw`].
@@ -289,6 +318,7 @@ impl Head {
             by_sid: _,
             recent: _,
             ended: _,
+            evicted: _,
             free: _,
             pages_given_up: _,
             live: _,

@@ -1,5 +1,6 @@
 //! Reading: what the head holds, joined with what listed parts hold, as of one moment of the manifest.
 
+mod candidates;
 mod cold;
 mod exemplars;
 mod first_series;
@@ -27,6 +28,7 @@ use crate::shard::locks::RwLockReadGuard;
 use crate::shard::{IdLimit, Shard};
 use crate::state::Tombstones;
 use crate::store::{Day, StoreView};
+use candidates::Candidates;
 use labels::LabelReader;
 use merge::{Merger, StoredPages};
 use model::{Labels, Matcher, Sample, SeriesId, Thinning, Timestamp};

@@ -503,6 +503,11 @@ impl Line {
             || self.out_of_order().into_iter().flat_map(|p| p.times()).any(|t| t > after_ms && t <= to_ms)
     }
 
+    /// As [`Line::overlaps`], or the newest sample lies there. Its chunk may have gone into a part already.
+    pub(crate) fn meets(&self, after_ms: Timestamp, to_ms: Timestamp) -> bool {
+        self.newest_ms().is_some_and(|t| t > after_ms && t <= to_ms) || self.overlaps(after_ms, to_ms)
+    }
+
     /// Chunks in memory, and the first and last time of what they hold.
     pub(crate) fn chunks(&self) -> (u64, Option<(Timestamp, Timestamp)>) {
         let chunks = || self.open.iter().chain(self.sealed().iter().map(|sealed| &sealed.chunk));

@@ -30,6 +30,11 @@ impl Recent {
         self.put(slot, VACANT);
     }
 
+    /// Whether the series in a slot is known to have no sample after `after_ms`.
+    pub(super) fn has_ended(&self, slot: u32, after_ms: Timestamp) -> bool {
+        self.seconds.get(slot as usize).is_some_and(|seconds| *seconds != UNSURE && i64::from(*seconds) * 1000 + 999 <= after_ms)
+    }
+
     /// Whether `count` slots from `first` on exist and no series lies in any of them.
     pub(super) fn are_vacant(&self, first: u32, count: usize) -> bool {
         let seconds = (first as usize).checked_add(count).and_then(|end| self.seconds.get(first as usize..end));

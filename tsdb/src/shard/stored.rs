@@ -31,6 +31,10 @@ pub(super) fn restore(store: &ShardStore) -> Result<(Replicated, Head, Index), S
         state.head.list_hashes();
         let forgotten = &*state.replicated.forgotten & state.index.all();
         remove_from_head(&mut state.head, &mut state.index, forgotten.iter());
+        // A checkpoint does not say when its evicted series ended. Of a cold day, only the index may be left.
+        let view = store.view();
+        let parts = view.parts().iter().filter(|part| part.kind.has_samples() || state.replicated.cold.has(part.day));
+        parts.for_each(|part| state.head.evicted.forget_until(part.last_ms));
         Ok((state.replicated, state.head, state.index))
     })
 }

@@ -70,8 +70,9 @@ impl ReadView {
         }
         let (mut in_head, mut stored) = (RoaringBitmap::new(), RoaringBitmap::new());
         for matchers in sets {
-            in_head |= self.in_head_and_range(matchers.as_ref(), range)?;
-            stored |= self.store.select(matchers.as_ref(), range.first_ms(), range.to_ms)?;
+            let listed = self.listed(matchers.as_ref(), range)?;
+            in_head |= listed.in_head;
+            stored |= listed.stored;
         }
         let unseen = self.not_seen_locally(self.touched(&in_head, &stored, range)?, &in_head, &stored, range)?;
         self.needs(range, |day| self.partly_deleted(day, &unseen, range))
@@ -207,7 +208,7 @@ impl ReadView {
     pub(crate) fn may_have(&self, matchers: &[Matcher], day: Day) -> bool {
         let is_empty = |found: Result<RoaringBitmap, ReadError>| found.is_ok_and(|found| found.is_empty());
         !is_empty(self.store.select(matchers, day.first_ms(), day.last_ms()).map_err(ReadError::from))
-            || !is_empty(self.in_head_and_range(matchers, within(TimeRange::ALL, day)))
+            || !is_empty(self.listed(matchers, within(TimeRange::ALL, day)).map(|listed| listed.in_head))
     }
 
     /// Hashes the labels, timestamp, start and value of every sample in the range, wherever it is stored.

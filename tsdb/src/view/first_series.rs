@@ -49,8 +49,9 @@ impl Search<'_> {
             self.wanted = self.wanted.saturating_sub(sids.len() as usize);
             return self.read(&sids);
         }
-        let mut by_next_name = Vec::new();
-        for name in self.view.names_among(&self.among(&sids), self.range, 0)? {
+        let (mut by_next_name, mut names) = (Vec::new(), Merged::new(0));
+        self.view.names_among(&self.among(&sids), self.range, &mut names)?;
+        for name in names.finish() {
             if !sids.is_empty() && after.is_none_or(|after| *name > *after) {
                 let Ok(has_name) = Matcher::new(&name, MatchOp::NotEqual, "") else { continue };
                 let with_name = self.matching(has_name, &sids)?;
@@ -61,7 +62,9 @@ impl Search<'_> {
         // A series without further labels sorts first.
         self.read(&sids)?;
         for (name, with_name) in by_next_name {
-            for value in self.view.values_among(&name, &self.among(&with_name), self.range, Merged::new(self.wanted))? {
+            let mut values = Merged::new(self.wanted);
+            self.view.values_among(&name, &self.among(&with_name), self.range, &mut values)?;
+            for value in values.finish() {
                 self.descend(self.matching(Matcher::equal(&name, value), &with_name)?, Some(&name))?;
                 if self.wanted == 0 {
                     return Ok(());
@@ -75,7 +78,7 @@ impl Search<'_> {
         Among {
             in_head: Some(sids & self.view.shard.index.read().all()),
             is_checked: true,
-            stored: StoredScope::Series(Cow::Owned(sids & self.stored)),
+            stored: Some(StoredScope::Series(Cow::Owned(sids & self.stored))),
         }
     }
 

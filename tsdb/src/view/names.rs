@@ -2,7 +2,7 @@
 
 mod in_head;
 
-use super::{ReadError, ReadView, TimeRange};
+use super::{Candidates, ReadError, ReadView, TimeRange};
 use crate::select::{Merged, OneByOne};
 use crate::state::Tombstones;
 use crate::store::{Day, StoredScope};
@@ -16,19 +16,19 @@ pub(super) struct Among<'a> {
     /// looked at.
     pub(super) in_head: Option<RoaringBitmap>,
     pub(super) is_checked: bool,
-    /// Those in parts.
-    pub(super) stored: StoredScope<'a>,
+    /// Those in parts, if any are meant.
+    pub(super) stored: Option<StoredScope<'a>>,
 }
 
 impl ReadView {
     /// How many series the index gives for matchers: those in the head, and those with samples on a stored day that meets the range.
+    /// Series that are known to have ended before the range do not count.
     ///
     /// # Errors
     /// Stored bytes cannot be read.
     pub fn matching(&self, matchers: &[Matcher], range: TimeRange) -> Result<u64, ReadError> {
-        let range = self.kept(range);
-        let stored = self.store.select(matchers, range.first_ms(), range.to_ms)?;
-        Ok((self.matching_in_head(matchers) | stored).len())
+        let Candidates { in_head, stored } = self.candidates(&[matchers], self.kept(range))?;
+        Ok(in_head.union_len(&stored))
     }
 
     /// The label sets that match and have a chunk that meets the range, sorted; at most `limit` if it is not 0.
@@ -39,8 +39,7 @@ impl ReadView {
     /// Stored bytes cannot be read.
     pub fn series(&self, matchers: &[Matcher], range: TimeRange, limit: usize) -> Result<Vec<Labels>, ReadError> {
         let range = self.kept(range);
-        let in_head = self.in_head_and_range(matchers, range)?;
-        let stored = self.store.select(matchers, range.first_ms(), range.to_ms)?;
+        let Candidates { in_head, stored } = self.listed(matchers, range)?;
         let gone = self.gone(&in_head, &stored, range)?;
         self.first_series((in_head | &stored) - gone, &stored, range, if limit == 0 { usize::MAX } else { limit })
     }
@@ -74,18 +73,18 @@ impl ReadView {
     /// # Errors
     /// Stored bytes cannot be read.
     pub fn label_names(&self, matchers: &[Matcher], range: TimeRange, limit: usize) -> Result<Vec<String>, ReadError> {
-        let range = self.kept(range);
-        self.names_among(&self.among(matchers, range)?, range, limit)
+        let (range, mut merged) = (self.kept(range), Merged::new(limit));
+        self.each_among(matchers, range, &mut |among| self.names_among(among, range, &mut merged))?;
+        Ok(merged.finish())
     }
 
-    pub(super) fn names_among(&self, among: &Among<'_>, range: TimeRange, limit: usize) -> Result<Vec<String>, ReadError> {
-        let mut merged = Merged::new(limit);
+    pub(super) fn names_among(&self, among: &Among<'_>, range: TimeRange, merged: &mut Merged<'_>) -> Result<(), ReadError> {
         let cost_of = |sids: &RoaringBitmap| self.cost_of_labels(sids);
         let mut few = OneByOne::new(&cost_of);
-        let told = self.store.names_into((range.first_ms(), range.to_ms), &among.stored, &mut few, &mut merged)?;
-        few.sids |= self.names_in_head(among, &told, range, &mut merged)?;
+        let told = among.stored.as_ref().map(|scope| self.store.names_into((range.first_ms(), range.to_ms), scope, &mut few, merged));
+        few.sids |= self.names_in_head(among, &told.transpose()?.unwrap_or_default(), range, merged)?;
         merged.take(self.names_of(&few.sids)?);
-        Ok(merged.finish())
+        Ok(())
     }
 
     /// The values that `name` has on the series that match and meet the range, sorted; at most `limit` if it is not 0.
@@ -108,37 +107,50 @@ impl ReadView {
         limit: usize,
         charge: &dyn Fn(usize) -> bool,
     ) -> Result<Vec<String>, ReadError> {
-        let range = self.kept(range);
-        self.values_among(name, &self.among(matchers, range)?, range, Merged::charging(limit, charge))
-    }
-
-    pub(super) fn values_among(
-        &self,
-        name: &str,
-        among: &Among<'_>,
-        range: TimeRange,
-        mut merged: Merged<'_>,
-    ) -> Result<Vec<String>, ReadError> {
-        let cost_of = |sids: &RoaringBitmap| self.cost_of_labels(sids);
-        let mut few = OneByOne::new(&cost_of);
-        let told = self.store.values_into(name, (range.first_ms(), range.to_ms), &among.stored, &mut few, &mut merged)?;
-        few.sids |= self.values_in_head(name, among, &told, range, &mut merged)?;
-        merged.take(self.values_of(name, &few.sids)?);
+        let (range, mut merged) = (self.kept(range), Merged::charging(limit, charge));
+        self.each_among(matchers, range, &mut |among| self.values_among(name, among, range, &mut merged))?;
         Ok(merged.finish())
     }
 
-    fn among<'a>(&self, matchers: &'a [Matcher], range: TimeRange) -> Result<Among<'a>, ReadError> {
-        if self.deletes_near(range).is_empty() {
-            let in_head = (!matchers.is_empty()).then(|| self.matching_in_head(matchers));
-            let stored = if matchers.is_empty() { StoredScope::All } else { StoredScope::Matching(matchers) };
-            return Ok(Among { in_head, is_checked: false, stored });
+    pub(super) fn values_among(&self, name: &str, among: &Among<'_>, range: TimeRange, merged: &mut Merged<'_>) -> Result<(), ReadError> {
+        let cost_of = |sids: &RoaringBitmap| self.cost_of_labels(sids);
+        let mut few = OneByOne::new(&cost_of);
+        let told =
+            among.stored.as_ref().map(|scope| self.store.values_into(name, (range.first_ms(), range.to_ms), scope, &mut few, merged));
+        few.sids |= self.values_in_head(name, among, &told.transpose()?.unwrap_or_default(), range, merged)?;
+        merged.take(self.values_of(name, &few.sids)?);
+        Ok(())
+    }
+
+    /// Visits the series that match and meet the range, in one or two sets.
+    fn each_among(
+        &self,
+        matchers: &[Matcher],
+        range: TimeRange,
+        visit: &mut dyn FnMut(&Among<'_>) -> Result<(), ReadError>,
+    ) -> Result<(), ReadError> {
+        if !self.deletes_near(range).is_empty() {
+            let Candidates { in_head, stored } = self.listed(matchers, range)?;
+            let gone = self.gone(&in_head, &stored, range)?;
+            let stored = Some(StoredScope::Series(Cow::Owned(stored - &gone)));
+            return visit(&Among { in_head: Some(in_head - gone), is_checked: true, stored });
         }
-        let mut in_head = self.in_head_and_range(matchers, range)?;
-        let mut stored = self.store.select(matchers, range.first_ms(), range.to_ms)?;
-        let gone = self.gone(&in_head, &stored, range)?;
-        in_head -= &gone;
-        stored -= gone;
-        Ok(Among { in_head: Some(in_head), is_checked: true, stored: StoredScope::Series(Cow::Owned(stored)) })
+        let in_head = (!matchers.is_empty()).then(|| self.matching_in_head(matchers));
+        let whole_days = if matchers.is_empty() { StoredScope::All } else { StoredScope::Matching(matchers) };
+        if !self.head()?.evicted.reaches(range.after_ms) {
+            return visit(&Among { in_head, is_checked: false, stored: Some(whole_days) });
+        }
+        visit(&Among { in_head, is_checked: false, stored: None })?;
+        // This must follow the look at the head, which series may have left meanwhile.
+        let head = self.head()?;
+        let doubtful = head.evicted.after(range.after_ms).map(|evicted| evicted | head.doubtful_in(range.after_ms, range.to_ms));
+        drop(head);
+        let stored = match doubtful {
+            Some(sids) if sids.is_empty() => return Ok(()),
+            Some(sids) => StoredScope::Series(Cow::Owned(sids & self.store.select(matchers, range.first_ms(), range.to_ms)?)),
+            None => whole_days,
+        };
+        visit(&Among { in_head: Some(RoaringBitmap::new()), is_checked: true, stored: Some(stored) })
     }
 
     /// The deletes on the days that a range meets. The index lists a series for a whole day: one of which all was deleted must not come back
@@ -162,17 +174,5 @@ impl ReadView {
             touched |= self.store.select(&tombstone.matchers, range.first_ms(), range.to_ms)? & stored;
         }
         Ok(touched)
-    }
-
-    pub(super) fn in_head_and_range(&self, matchers: &[Matcher], range: TimeRange) -> Result<RoaringBitmap, ReadError> {
-        let matching = self.matching_in_head(matchers);
-        let head = self.head()?;
-        let is_within = |t: i64| t > range.after_ms && t <= range.to_ms;
-        let meets = |sid: &u32| {
-            let line = head.slot_of_sid(*sid).and_then(|slot| head.line(slot));
-            // The chunk with the newest sample may have gone into a part already.
-            line.is_some_and(|line| line.newest_ms().is_some_and(is_within) || line.overlaps(range.after_ms, range.to_ms))
-        };
-        Ok(matching.iter().filter(meets).collect())
     }
 }

@@ -1,6 +1,6 @@
 //! Looks up series once, so that several threads can each read some of them.
 
-use super::{ReadError, ReadView, SelectedSeries, TimeRange, Wanted};
+use super::{Candidates, ReadError, ReadView, SelectedSeries, TimeRange, Wanted};
 use crate::store::IndexedLabels;
 use model::labels::METRIC_NAME;
 use model::{Labels, MatchOp, Matcher, Thinning};
@@ -59,13 +59,9 @@ impl ReadView {
     /// The stored index cannot be read.
     pub fn selection(&self, sets: &[impl AsRef<[Matcher]>], range: TimeRange) -> Result<Selection, ReadError> {
         let range = self.kept(range);
-        let (mut found, mut stored) = (RoaringBitmap::new(), RoaringBitmap::new());
-        for matchers in sets {
-            stored |= self.store.select(matchers.as_ref(), range.first_ms(), range.to_ms)?;
-            found |= self.matching_in_head(matchers.as_ref());
-        }
-        let evicted = &stored - &found;
-        Ok(Selection { found: found | &stored, stored, evicted, range, common: common_labels(sets), indexed: Mutex::default() })
+        let Candidates { in_head, stored } = self.candidates(sets, range)?;
+        let evicted = &stored - &in_head;
+        Ok(Selection { found: in_head | &stored, stored, evicted, range, common: common_labels(sets), indexed: Mutex::default() })
     }
 
     /// Visits the series at `positions` of a selection of this view, if they have samples in its range.

@@ -2,7 +2,7 @@
 //!
 //! Series IDs are the same on every replica, so a reader can continue on another view or replica.
 
-use super::{Detail, ReadError, ReadView, SelectedSeries, TimeRange, Wanted};
+use super::{Candidates, Detail, ReadError, ReadView, SelectedSeries, TimeRange, Wanted};
 use model::{Labels, Matcher};
 use roaring::RoaringBitmap;
 use std::cmp::Reverse;
@@ -25,11 +25,7 @@ impl ReadView {
         key: impl Fn(Labels) -> Option<Labels>,
     ) -> Result<Option<Vec<u32>>, ReadError> {
         let range = self.kept(range);
-        let (mut in_head, mut stored) = (RoaringBitmap::new(), RoaringBitmap::new());
-        for matchers in sets {
-            in_head |= self.matching_in_head(matchers);
-            stored |= self.store.select(matchers, range.first_ms(), range.to_ms)?;
-        }
+        let Candidates { in_head, stored } = self.candidates(sets, range)?;
         let key_of = |sid: u32| match self.labels(sid) {
             // The series left the head after it was matched and is in no part, so it has no samples and may stand anywhere.
             Err(ReadError::NoRecord { .. }) if !stored.contains(sid) => Ok(key(Labels::empty())),

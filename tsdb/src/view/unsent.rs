@@ -1,6 +1,6 @@
 //! Reads a round of [forwarding](crate::forward), page by page. Every replica finds the same samples, whatever was written since it began.
 
-use super::{BATCH_SERIES, ReadError, ReadView, SelectedSeries, TimeRange, Wanted};
+use super::{BATCH_SERIES, Candidates, ReadError, ReadView, SelectedSeries, TimeRange, Wanted};
 use crate::forward::{Behind, Position, RoundId};
 use crate::record::{Record, Value};
 use crate::rows::labels_of;
@@ -96,7 +96,8 @@ impl ReadView {
             false => open.behind.inserted.range((from.sid, Timestamp::MIN)..).map(|(sid, _)| *sid).collect(),
         };
         if from.is_in_order && kept.after_ms < kept.to_ms {
-            found |= self.store.select(&[], kept.first_ms(), kept.to_ms)? | self.matching_in_head(&[]);
+            let Candidates { in_head, stored } = self.candidates(&[[]], kept)?;
+            found |= in_head | stored;
         }
         // A snapshot may have replaced the index.
         drop(self.head()?);

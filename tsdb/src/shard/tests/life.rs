@@ -1,5 +1,6 @@
 //! Deletes, days that end and retention against a plain model.
 
+mod recent;
 mod steps;
 
 use super::import::float_imports;

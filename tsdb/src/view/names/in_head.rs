@@ -35,7 +35,8 @@ impl Asked<'_> {
 
     fn meets(&self, sid: u32) -> bool {
         let line = || self.head.slot_of_sid(sid).and_then(|slot| self.head.line(slot));
-        self.is_checked || line().is_some_and(|line| line.overlaps(self.range.after_ms, self.range.to_ms))
+        let TimeRange { after_ms, to_ms } = self.range;
+        self.is_checked || (self.head.continues_after(sid, after_ms) && line().is_some_and(|line| line.meets(after_ms, to_ms)))
     }
 
     fn any_meets(&self, postings: Postings<'_>) -> bool {

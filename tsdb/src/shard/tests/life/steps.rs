@@ -14,7 +14,7 @@ enum Work {
 
 impl Story {
     /// Plays one action after the other, each of which must leave the shard as the model has it.
-    fn tell(&mut self, actions: impl IntoIterator<Item = Action>) {
+    pub(super) fn tell(&mut self, actions: impl IntoIterator<Item = Action>) {
         for action in actions {
             self.play(action);
             self.check();
