@@ -21,7 +21,7 @@ pub struct Job {
     pub name: String,
     /// `scrape_interval`, more than 0.
     pub interval_ms: i64,
-    /// The shortest interval that a target's labels may set, unless `interval_ms` is shorter. The operator's jobs have 0.
+    /// The interval to which the shorter ones of its targets are raised. The operator's jobs have 0.
     pub interval_ms_min: i64,
     /// `scrape_timeout`, at most the interval.
     pub timeout_ms: i64,

@@ -94,6 +94,8 @@ pub struct Targets {
     pub used_groups: Vec<usize>,
     /// The number of all dropped targets.
     pub dropped_count: u64,
+    /// The number of targets whose interval was raised to [`Job::interval_ms_min`].
+    pub raised_count: u64,
     /// Why the first invalid targets are invalid. If there are more, the last item counts them.
     pub errors: Vec<String>,
 }
@@ -141,8 +143,6 @@ enum Invalid {
     Value { label: &'static str, value: String, expected: &'static str },
     #[error("scrape timeout cannot be greater than scrape interval ({} > {})", format_duration(*timeout_ms), format_duration(*interval_ms))]
     Timeout { timeout_ms: i64, interval_ms: i64 },
-    #[error("scrape interval cannot be less than {}", format_duration(*ms_min))]
-    Interval { ms_min: i64 },
     #[error("__unix_socket__ is not supported")]
     UnixSocket,
     #[error("it has more than {LABELS_MAX} labels or {} MiB of labels", LABELS_BYTES_MAX >> 20)]
@@ -267,7 +267,13 @@ impl Lists {
         if is_too_large(relabeled.iter().copied()) {
             return Err(Invalid::TooLarge);
         }
-        let target = target(job, discovered, relabeled)?;
+        let mut target = target(job, discovered, relabeled)?;
+        if target.interval_ms < job.interval_ms_min {
+            self.targets.raised_count += 1;
+            // The timeout keeps its ratio to the interval.
+            target.timeout_ms = target.timeout_ms * job.interval_ms_min / target.interval_ms;
+            target.interval_ms = job.interval_ms_min;
+        }
         let labels = target.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         self.active_bytes += bytes(discovered.iter().copied().chain(labels)) + target.url.len();
         self.targets.active.push(target);
@@ -333,9 +339,6 @@ fn target(job: &Job, discovered: &Pairs<'_>, relabeled: &Pairs<'_>) -> Result<Ta
         return Err(Invalid::Address(shortened(address)));
     }
     let (interval_ms, timeout_ms) = (duration(relabeled, INTERVAL)?, duration(relabeled, TIMEOUT)?);
-    if interval_ms < job.interval_ms_min.min(job.interval_ms) {
-        return Err(Invalid::Interval { ms_min: job.interval_ms_min });
-    }
     if timeout_ms > interval_ms {
         return Err(Invalid::Timeout { timeout_ms, interval_ms });
     }

@@ -83,6 +83,7 @@ mod scrape_alerting;
 mod scrape_amp;
 mod scrape_bad_targets;
 mod scrape_discovery;
+mod scrape_fast;
 mod scrape_file;
 mod scrape_samples;
 mod scrape_spread;

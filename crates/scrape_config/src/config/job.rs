@@ -90,7 +90,6 @@ pub(super) fn parse(section: &Section<'_>, global: &Global, reader: &mut Reader<
 /// Overrides the inherited settings of `job`. A limit or duration of 0 is inherited. Returns whether the protocols are set.
 fn read_shared(section: &Section<'_>, job: &mut Job, reader: &mut Reader<'_>) -> Result<bool, ConfigError> {
     if let Some(interval_ms) = duration(section, "scrape_interval")?.filter(|ms| *ms > 0) {
-        reader.restrict(section.line_of("scrape_interval"), || tenant::check_interval("scrape_interval", interval_ms))?;
         job.interval_ms = interval_ms;
     }
     job.timeout_ms = duration(section, "scrape_timeout")?.filter(|ms| *ms > 0).unwrap_or(job.timeout_ms.min(job.interval_ms));

@@ -9,8 +9,10 @@ use relabel::Relabel;
 use std::path::{Component, Path};
 use yaml::section;
 
-/// The shortest interval of a tenant's scrapes and discovery.
-pub const TENANT_INTERVAL_MS_MIN: i64 = 5000;
+/// The shortest interval of a tenant's scrapes. A shorter one is raised to it.
+pub const TENANT_INTERVAL_MS_MIN: i64 = 100;
+/// The shortest interval of a tenant's discovery.
+const REFRESH_MS_MIN: i64 = 5000;
 /// The default `body_size_limit` of a tenant's job.
 pub const TENANT_BODY_BYTES_DEFAULT: u64 = 50 << 20;
 /// The default `target_limit` of a tenant's job.
@@ -53,13 +55,13 @@ pub(crate) fn check_proxy(proxy: Option<&Proxy>) -> Result<(), Cause> {
     Err(refused(key, "the addresses that a proxy connects to cannot be checked"))
 }
 
-pub(crate) fn check_interval(key: &str, ms: i64) -> Result<(), Cause> {
-    if ms < TENANT_INTERVAL_MS_MIN { Err(Cause::TooFrequent { key: key.to_owned(), ms_min: TENANT_INTERVAL_MS_MIN }) } else { Ok(()) }
+fn check_interval(key: &str, ms: i64, ms_min: i64) -> Result<(), Cause> {
+    if ms < ms_min { Err(Cause::TooFrequent { key: key.to_owned(), ms_min }) } else { Ok(()) }
 }
 
 /// Checks everything but the relabel rules.
 pub(crate) fn check_settings(job: &Job) -> Result<(), Cause> {
-    check_interval("scrape_interval", job.interval_ms.min(job.interval_ms_min))?;
+    check_interval("scrape_interval", job.interval_ms_min, TENANT_INTERVAL_MS_MIN)?;
     if !(1..=job.interval_ms).contains(&job.timeout_ms) {
         let expected = "greater than 0 and at most scrape_interval";
         return Err(section::Cause::Type { key: "scrape_timeout".to_owned(), expected }.into());
@@ -89,10 +91,12 @@ pub(crate) fn check_discovery(discovery: &Discovery) -> Result<(), Cause> {
             {
                 return Err(refused("files", "a path must be relative to the directory of the source, without .."));
             }
-            check_interval("refresh_interval", *refresh_ms)
+            check_interval("refresh_interval", *refresh_ms, REFRESH_MS_MIN)
         }
-        Discovery::Http { refresh_ms, http, .. } => check_client(http).and_then(|()| check_interval("refresh_interval", *refresh_ms)),
-        Discovery::Dns(dns) => check_interval("refresh_interval", dns.refresh_ms),
+        Discovery::Http { refresh_ms, http, .. } => {
+            check_client(http).and_then(|()| check_interval("refresh_interval", *refresh_ms, REFRESH_MS_MIN))
+        }
+        Discovery::Dns(dns) => check_interval("refresh_interval", dns.refresh_ms, REFRESH_MS_MIN),
         Discovery::Kubernetes(kubernetes) => match kubernetes.api {
             KubernetesApi::InCluster => {
                 kubernetes.namespaces.iter().filter(|name| !name.is_empty()).try_for_each(|name| check_namespace(name))

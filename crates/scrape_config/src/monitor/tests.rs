@@ -252,8 +252,7 @@ fn an_unsupported_or_invalid_field_is_named() {
 
 #[test]
 fn a_job_is_validated_as_that_of_a_tenant() {
-    for endpoint in [json!({"interval": "1s"}), json!({"scrapeTimeout": "31s"}), json!({"relabelings": [{"action": "Keep", "regex": "("}]})]
-    {
+    for endpoint in [json!({"scrapeTimeout": "31s"}), json!({"relabelings": [{"action": "Keep", "regex": "("}]})] {
         let error = monitor(Kind::PodMonitor, &json!({"podMetricsEndpoints": [endpoint]})).translate(&mut lookup).unwrap_err().to_string();
         assert!(error.starts_with("the job podMonitor/team/app/0 is invalid: ") && !error.contains("line 1"), "{error}");
     }

@@ -73,10 +73,15 @@ fn an_invalid_target_is_named_and_the_others_stay() {
 }
 
 #[test]
-fn labels_cannot_shorten_the_interval_of_a_tenant() {
-    let groups = "[{targets: [h], labels: {__scrape_interval__: 4s, __scrape_timeout__: 1s}}]";
-    assert_eq!(relabeled(&job_of(Author::Tenant, ""), groups).errors, ["target \"h\": scrape interval cannot be less than 5s"]);
-    assert_eq!(relabeled(&job_of(Author::Tenant, ""), &groups.replace("4s", "5s")).active.len(), 1);
+fn the_interval_of_a_tenant_is_raised_to_its_floor_wherever_it_is_set() {
+    for (ms, expected_ms) in [(1, 100), (99, 100), (100, 100), (1000, 1000)] {
+        let of_labels = format!("[{{targets: [h], labels: {{__scrape_interval__: {ms}ms, __scrape_timeout__: {ms}ms}}}}]");
+        for (settings, groups) in [(String::new(), of_labels.as_str()), (format!("scrape_interval: {ms}ms"), "[{targets: [h]}]")] {
+            let targets = relabeled(&job_of(Author::Tenant, &settings), groups);
+            let found = (targets.active[0].interval_ms, targets.active[0].timeout_ms, targets.raised_count);
+            assert_eq!(found, (expected_ms, expected_ms, u64::from(ms < 100)), "{settings} {groups}");
+        }
+    }
 }
 
 #[test]

@@ -78,7 +78,7 @@ pub enum ScrapeLimit {
 }
 
 /// All samples of one slot of one target. It can wait in a queue, and can be written again.
-pub trait ScrapeBatch: Debug + Send + Sync {
+pub trait ScrapeBatch: Any + Debug + Send + Sync {
     /// The memory that it holds.
     fn bytes(&self) -> usize;
     /// The number of its samples.
@@ -87,8 +87,9 @@ pub trait ScrapeBatch: Debug + Send + Sync {
     fn report_series(&self) -> Option<ReportSeries>;
     /// Returns it in a compressed form that another process can read. Takes too long for the reactor.
     fn encode(&self) -> Vec<u8>;
-    /// Writes it. A sample for a slot that another node has written is not an error.
-    fn write<'a>(&'a self, workspace: &'a Arc<Workspace>) -> BoxFuture<'a, Result<(), WriteFailure>>;
+    /// Writes it, and then `later` batches of the same target, together where that is possible. A sample for a slot that another node has
+    /// written is not an error.
+    fn write<'a>(&'a self, workspace: &'a Arc<Workspace>, later: &'a [&'a dyn ScrapeBatch]) -> BoxFuture<'a, Result<(), WriteFailure>>;
 }
 
 /// The samples of an encoded batch that are wanted.

@@ -7,7 +7,7 @@ use db_client::import_summary::Summary;
 use db_client::scrape::{CompiledJob, RecordedScrape, ReportSeries, SampleSelection, ScrapeBatch, ScrapeLimit, ScrapeWriter, TargetWriter};
 use db_client::write::{RuleSample, SampleWriter, Series, WriteFailure, WriteFailureKind};
 use futures::future::BoxFuture;
-use ingest::scrape::{Batch, BodyError, JobRules, TargetSeries, write_batch};
+use ingest::scrape::{Batch, BodyError, JobRules, TargetSeries, write_batches};
 use ingest::write::{Source, WriteError};
 use ingest::{IngestHandle, import};
 use relabel::RulesError;
@@ -128,7 +128,9 @@ impl ScrapeBatch for WithIngest<Arc<Batch>> {
         self.value.encode()
     }
 
-    fn write<'a>(&'a self, workspace: &'a Arc<Workspace>) -> BoxFuture<'a, Result<(), WriteFailure>> {
-        Box::pin(async move { write_batch(&self.ingest, workspace, &self.value).await.map(drop).map_err(failure) })
+    fn write<'a>(&'a self, workspace: &'a Arc<Workspace>, later: &'a [&'a dyn ScrapeBatch]) -> BoxFuture<'a, Result<(), WriteFailure>> {
+        let later = later.iter().map(|batch| (*batch as &dyn Any).downcast_ref::<Self>().expect("the batch was made by this database"));
+        let batches = Batch::joined(std::iter::once(self).chain(later).map(|batch| &batch.value));
+        Box::pin(async move { write_batches(&self.ingest, workspace, &batches).await.map(drop).map_err(failure) })
     }
 }

@@ -72,7 +72,7 @@ pub enum Source {
     Internal(Vec<OwnSample>),
     /// Results of rules, a few thousand at most. They are validated and metered; the scope and relabel rules do not apply to them.
     Rules(Arc<[RuleSample]>),
-    /// One slot of a scraped target, from [`crate::scrape::write_batch`]. It is relabeled already, and the scope does not apply to it.
+    /// One slot of a scraped target, from [`crate::scrape::write_batches`]. It is relabeled already, and the scope does not apply to it.
     Scrape {
         /// All samples of the slot.
         batch: Arc<Batch>,

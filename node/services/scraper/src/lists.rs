@@ -28,6 +28,9 @@ pub(crate) struct Announcement {
     pub(crate) spooled_since_ms: BTreeMap<String, i64>,
     #[serde(default)]
     pub(crate) missing_routes: MissingRoutes,
+    /// The workspaces whose fast jobs the node has slowed, each with the shortest interval that it uses.
+    #[serde(default)]
+    pub(crate) floors_ms: BTreeMap<String, i64>,
 }
 
 /// The targets that a node cannot connect to, although another node can.
@@ -108,6 +111,10 @@ impl Lists {
             spooled.extend(since_ms.map(|since_ms| (workspace.to_owned(), since_ms)));
             before != since_ms
         });
+    }
+
+    pub(crate) fn set_floors(&self, floors_ms: BTreeMap<String, i64>) {
+        self.change(|state| std::mem::replace(&mut state.own.floors_ms, floors_ms) != state.own.floors_ms);
     }
 
     pub(crate) fn spooled_since_ms(&self, workspace: &str) -> Option<i64> {

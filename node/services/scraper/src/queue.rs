@@ -3,7 +3,7 @@
 //! | Module | Responsibility |
 //! |---|---|
 //! | `backlog`, `writer` | The batches in memory, and the task that writes or spools them |
-//! | `flush` | Has all nodes write their batches before rules read them |
+//! | `flush` | Writes batches before the tick: for rules, and for subsecond jobs |
 //! | `spool`, `segments`, `segment_file` | Adding to the spool; its order and limits; its files |
 //! | `backfill`, `vacancy` | The task that writes the spool, and which slots it fills |
 //! | `turn` | Whether the node is cut off, and whether older scrapes go first |
@@ -18,7 +18,7 @@ mod turn;
 mod vacancy;
 mod writer;
 
-pub(crate) use flush::flush_locally;
+pub(crate) use flush::{flush_after, flush_locally};
 pub(crate) use spool::resume;
 pub(crate) use turn::observe_contact;
 
@@ -85,6 +85,8 @@ pub(crate) struct Write {
     /// When the workspace was created. A later one with the same ID does not get the batch.
     pub(crate) created_ms: i64,
     pub(crate) status: WriteStatus,
+    /// Whether its target is scraped so often that several of its batches must share a write.
+    pub(crate) is_subsecond: bool,
 }
 
 /// Queues a batch and returns at once. The batches of one target are written in order, and are retried after 503 and 429.

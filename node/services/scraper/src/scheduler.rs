@@ -4,6 +4,7 @@ mod contact;
 mod ownership;
 mod schedule;
 mod scrapes;
+mod shares;
 mod slots;
 mod time;
 
@@ -21,7 +22,9 @@ use model::StoreId;
 use ownership::Location;
 use parking_lot::Mutex;
 use schedule::{Action, Listed, Schedule};
+use scrape_config::source::Access;
 use scrapes::{Member, Scraped};
+use shares::{Demand, FAST_BELOW_MS};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +37,8 @@ const LAG_PERIOD: Duration = Duration::from_secs(5);
 const JUMP_MS: i64 = 5_000;
 /// After this time in contact with the majority, this node has heard of any newer list.
 const CURRENT_AFTER: Duration = Duration::from_secs(2);
+/// How often the shares of fast jobs are computed.
+const SHARES_PERIOD: Duration = Duration::from_secs(1);
 /// A page of outcomes ends with the target that reaches this number of targets and metric families.
 const PAGE_ITEMS: usize = 5_000;
 
@@ -56,6 +61,11 @@ struct Plan {
     owners: Owners,
     /// The version that owners must hold, the one that they must hold next, and since when that is so.
     required: (Version, Version, Duration),
+    /// The interval of each fast target of a tenant that this node owns, by hash.
+    fast: BTreeMap<u64, i64>,
+    /// The shortest interval that the workspace's share allows, and the one that the schedule was made with.
+    floor_ms: i64,
+    planned_floor_ms: i64,
 }
 
 impl Scheduler {
@@ -103,6 +113,7 @@ struct Ticker {
     had_stalled: bool,
     /// Whether this node and `others` are a minority. None of them is fit then, and they share all targets.
     is_minority: bool,
+    shared_at: Duration,
 }
 
 /// Runs until dropped.
@@ -153,6 +164,10 @@ impl Ticker {
                 workspaces.insert(id.clone(), Plan::new(list.version, monotonic));
             }
         }
+        if monotonic >= self.shared_at + SHARES_PERIOD {
+            self.shared_at = monotonic;
+            share_out(node, &mut workspaces);
+        }
         // A node that is stopping keeps its targets until the others have taken over, and takes none of theirs.
         let (is_fit, is_leaving) = (node.local.is_fit() || self.is_minority, node.lists.is_leaving());
         let is_in_contact = scheduler.contact.borrow().unbroken_for() >= CURRENT_AFTER;
@@ -161,15 +176,22 @@ impl Ticker {
             let Some(list) = node.lists.get(id) else { return false };
             let owners = Owners::new(node.local.store_id(), is_fit, &self.others, id, plan.required(list.version, monotonic));
             let owners = owners.with_own_routes(node.local.store_id(), node.lists.missing_routes()).with_hosts(Hosts::of(node, id));
-            if !is_leaving && (list.version, &owners) != (plan.version, &plan.owners) {
+            if !is_leaving && (list.version, &owners, plan.floor_ms) != (plan.version, &plan.owners, plan.planned_floor_ms) {
                 plan.update(node.local.store_id(), id, &list, owners, now_ms);
             }
             let is_list_current = is_in_contact && self.others.iter().all(|other| other.versions.get(id) <= Some(&list.version));
+            let mut subsecond = None;
             while let Some(action) = plan.schedule.pop(now_ms, is_list_current) {
                 match action {
-                    Action::Scrape { target, slots, slot_ms } => target.start_scrape(node, slots, slot_ms),
+                    Action::Scrape { target, slots, slot_ms } => {
+                        let awaited = slots.is_subsecond().then(|| subsecond.get_or_insert_with(TaskTracker::new).token());
+                        target.start_scrape(node, slots, slot_ms, awaited);
+                    }
                     Action::End { target, slot_ms } => target.start_end(node, slot_ms),
                 }
+            }
+            if let Some(scrapes) = subsecond {
+                queue::flush_after(node, id, scrapes);
             }
             metrics::scrapes::count_missed(id, plan.schedule.take_missed());
             next_ms = plan.schedule.next_due_ms().map_or(next_ms, |due_ms| due_ms.min(next_ms));
@@ -179,10 +201,30 @@ impl Ticker {
     }
 }
 
+/// Sets the floors of the intervals of all workspaces.
+fn share_out(node: &ScraperHandle, workspaces: &mut BTreeMap<String, Plan>) {
+    let demands: Vec<_> = workspaces.values().map(Plan::demands).collect();
+    let floors_ms = shares::floors_ms(&demands, node.local.config().scrape.fast_rate_max as f64);
+    let mut slowed = BTreeMap::new();
+    for ((id, plan), floor_ms) in workspaces.iter_mut().zip(floors_ms) {
+        plan.floor_ms = floor_ms;
+        slowed.extend((floor_ms > 0).then(|| (id.clone(), floor_ms)));
+    }
+    node.lists.set_floors(slowed);
+}
+
 impl Plan {
     fn new(version: Version, now: Duration) -> Self {
         let any = Version { created_ms: version.created_ms, ..Version::default() };
-        Self { schedule: Schedule::default(), version, owners: Owners::default(), required: (any, version, now) }
+        let (schedule, owners, fast) = Default::default();
+        Self { schedule, version, owners, required: (any, version, now), fast, floor_ms: 0, planned_floor_ms: 0 }
+    }
+
+    fn demands(&self) -> Vec<Demand> {
+        let demand = |(hash, interval_ms): (&u64, &i64)| {
+            Some(Demand { interval_ms: *interval_ms, body_bytes: self.schedule.target(*hash)?.body_bytes() })
+        };
+        self.fast.iter().filter_map(demand).collect()
     }
 
     fn required(&mut self, held: Version, now: Duration) -> Version {
@@ -206,12 +248,19 @@ impl Plan {
                     entry: entry.clone(),
                     limit_error,
                     location: owners.location(own, entry),
+                    turn: tokio::sync::Mutex::default(),
                 });
             }
         }
         let (mut listed, mut owned) = (BTreeMap::new(), 0);
+        self.fast.clear();
         for (hash, members) in &mut members {
-            let interval_ms = members.iter().map(|member| member.entry.target.interval_ms).min().unwrap_or(i64::MAX);
+            let shortest_ms = |of_operator: bool| {
+                let chosen = members.iter().filter(|member| (member.spec.access == Access::Operator) == of_operator);
+                chosen.map(|member| member.entry.target.interval_ms).min().unwrap_or(i64::MAX)
+            };
+            let tenant_ms = shortest_ms(false);
+            let interval_ms = shortest_ms(true).min(tenant_ms.max(self.floor_ms));
             // Targets with the same labels have one owner, so they share the host of the first that has one.
             let placed = members.iter().find(|member| member.location != Location::Anywhere).unwrap_or(&members[0]);
             let (is_owned, location) = (owners.of_target(&placed.entry) == Some(own), placed.location.clone());
@@ -219,6 +268,7 @@ impl Plan {
                 member.location.clone_from(&location);
             }
             listed.insert(*hash, Listed { interval_ms, is_owned });
+            self.fast.extend((is_owned && tenant_ms < FAST_BELOW_MS).then_some((*hash, tenant_ms)));
             owned += if is_owned { members.len() } else { 0 };
         }
         let id: Arc<str> = workspace.into();
@@ -229,6 +279,7 @@ impl Plan {
             }
         }
         metrics::scrapes::set_targets(workspace, owned);
-        (self.version, self.owners) = (list.version, owners);
+        metrics::scrapes::set_slowed_targets(workspace, self.fast.values().filter(|interval_ms| **interval_ms < self.floor_ms).count());
+        (self.version, self.owners, self.planned_floor_ms) = (list.version, owners, self.floor_ms);
     }
 }

@@ -1,5 +1,7 @@
 //! The slots of targets, and the series that end when targets come and go.
 
+#[path = "scraper/fast.rs"]
+mod fast;
 #[path = "scraper/stalls.rs"]
 mod stalls;
 

@@ -12,7 +12,7 @@ fn of_tenant(text: &str) -> Result<Config, ConfigError> {
 fn a_tenant_gets_default_limits_and_the_files_of_the_source() {
     let settings = format!("bearer_token_file: {TOKEN_PATH}\ntls_config: {{ca_file: {CA_PATH}}}\nfile_sd_configs: [{{files: [a/*.yml]}}]");
     let job = of_tenant(&with_job(&settings)).unwrap().jobs.remove(0);
-    assert_eq!((job.body_bytes_max, job.targets_max, job.interval_ms_min), (50 << 20, 30_000, 5000));
+    assert_eq!((job.body_bytes_max, job.targets_max, job.interval_ms_min), (50 << 20, 30_000, 100));
     assert_eq!(job.http.tls.ca, Some(Value::File(CA_PATH.into())));
     assert_eq!(job.discovery, [Discovery::File { patterns: vec!["a/*.yml".into()], refresh_ms: 300_000 }]);
     job.check_for_tenant().unwrap();
@@ -45,7 +45,6 @@ fn what_only_the_operator_may_use_is_refused_by_name() {
         ("kubernetes_sd_configs: [{role: pod, kubeconfig_file: a}]", "kubeconfig_file"),
         ("kubernetes_sd_configs: [{role: pod, namespaces: {names: [a/secrets]}}]", "invalid namespace"),
         ("ec2_sd_configs: [{region: a}]", "ec2_sd_configs"),
-        ("scrape_interval: 4s", "scrape_interval"),
     ] {
         let error = of_tenant(&with_job(settings)).unwrap_err().to_string();
         assert!(error.starts_with(&format!("line 3: {key} ")), "{settings}: {error}");

@@ -120,10 +120,10 @@ fn a_rule_file_that_the_server_refuses_fails() {
 
 #[test]
 fn a_tenant_is_held_to_its_restrictions() {
-    let file = [("main.yml", "scrape_configs:\n- job_name: a\n  scrape_interval: 1s")];
+    let file = [("main.yml", "scrape_configs:\n- job_name: a\n  dns_sd_configs: [{names: [a], refresh_interval: 1s}]")];
     assert_eq!(check(&[], &file).0, 0);
     let (code, output) = check(&["--tenant"], &file);
-    assert!(code == 1 && output.contains("main.yml: line 3: scrape_interval must be at least 5s"), "{output}");
+    assert!(code == 1 && output.contains("main.yml: line 3: refresh_interval must be at least 5s"), "{output}");
 }
 
 #[test]

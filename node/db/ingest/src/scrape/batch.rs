@@ -9,7 +9,8 @@ use crate::split::sink::PointExemplar;
 use db_client::scrape::ReportSeries;
 use model::Timestamp;
 use std::ops::Range;
-use std::sync::atomic::AtomicUsize;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use tsdb::record::Value;
 use tsdb::rows::labels_of;
 
@@ -92,6 +93,40 @@ impl Batch {
             _ => None,
         };
         Some(ReportSeries { labels: labels.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(), duration_bits })
+    }
+
+    /// Joins consecutive batches of one target, as far as they have the same series.
+    pub fn joined<'a>(batches: impl Iterator<Item = &'a Arc<Self>>) -> Vec<Arc<Self>> {
+        let batches: Vec<&Arc<Self>> = batches.collect();
+        let runs = batches.chunk_by(|a, b| a.is_plain() && b.is_plain() && a.hash_key == b.hash_key && a.labels.is_same(&b.labels));
+        let join = |run: &[&Arc<Self>]| {
+            let mut joined = Self { labels: run[0].labels.clone(), hash_key: run[0].hash_key, ..Self::default() };
+            run.iter().for_each(|batch| joined.append(batch));
+            Arc::new(joined)
+        };
+        runs.map(|run| if let [only] = run { Arc::clone(only) } else { join(run) }).collect()
+    }
+
+    /// Whether [`Self::append`] copies all of it.
+    fn is_plain(&self) -> bool {
+        self.metadata.bytes == 0 && !self.is_spooled && self.written_rows.load(Ordering::Relaxed) == 0
+    }
+
+    fn append(&mut self, later: &Self) {
+        let (by, labels_by) = (self.exemplars.len() as u32, self.exemplar_labels.len());
+        let shifted = |row: &Row| Row { exemplars: row.exemplars.start + by..row.exemplars.end + by, ..row.clone() };
+        self.reports.extend(later.reports.iter().map(shifted));
+        self.rows.extend(later.rows.iter().map(shifted));
+        let shifted = |one: &PointExemplar| PointExemplar { labels: one.labels.start + labels_by..one.labels.end + labels_by, ..*one };
+        self.exemplars.extend(later.exemplars.iter().map(shifted));
+        self.exemplar_labels.extend_from_slice(&later.exemplar_labels);
+        self.discarded.samples += later.discarded.samples;
+        self.discarded.histograms += later.discarded.histograms;
+        self.discarded.exemplars += later.discarded.exemplars;
+        self.exemplars_dropped += later.exemplars_dropped;
+        self.histogram_bytes += later.histogram_bytes;
+        self.needed_label_bytes += later.needed_label_bytes;
+        self.row_label_bytes += later.row_label_bytes;
     }
 
     pub(super) fn is_empty(&self) -> bool {

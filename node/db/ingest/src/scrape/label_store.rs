@@ -40,6 +40,10 @@ impl LabelStore {
         self.blocks.iter().map(|block| block.compressed.len()).sum()
     }
 
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.blocks, &other.blocks)
+    }
+
     /// Whether it should be written again: most of it is unused, or it has many small blocks.
     pub(super) fn is_wasteful(&self, used_bytes: usize) -> bool {
         self.bytes > 2 * used_bytes || self.blocks.len() > 16 + 2 * self.bytes / BLOCK_BYTES

@@ -83,23 +83,27 @@ impl Batch {
     }
 }
 
-/// Writes a batch. A sample for a slot that another node has written is not an error. After an error that may be retried, the next call
+/// Writes batches in order. A sample for a slot that another node has written is not an error. After an error that may be retried, the next call
 /// continues with the slice that has failed.
 ///
 /// # Errors
 /// See [`crate::write()`]. [`WriteError::Rejected`] names what the workspace's limits refused, also among stale markers and report
 /// series; the other samples are stored.
-pub fn write_batch<'a>(
+pub fn write_batches<'a>(
     node: &'a IngestHandle,
     workspace: &'a Arc<Workspace>,
-    batch: &'a Arc<Batch>,
+    batches: &'a [Arc<Batch>],
 ) -> BoxFuture<'a, Result<Accepted, WriteError>> {
     Box::pin(async move {
         let scope = Scope::default();
         let spool = Sender { scope: &scope, is_forwarder: false, import_right: &|| ImportRight::Allowed(Scope::default()) };
         let mut result = Ok(Accepted::Stored);
-        let mut has_more = !batch.is_empty();
-        while has_more {
+        let mut batches = batches.iter().peekable();
+        while let Some(&batch) = batches.peek() {
+            if batch.is_empty() {
+                batches.next();
+                continue;
+            }
             let slice = batch.slice_from(batch.written_rows.load(Ordering::Relaxed));
             let end = slice.rows.end;
             let reservation = Reservation::begin(node, workspace, Traffic::Scrapes).await;
@@ -112,7 +116,7 @@ pub fn write_batch<'a>(
                 written @ (Ok(_) | Err(WriteError::Rejected { .. })) => result = result.and(written),
                 Err(error) => return Err(error),
             }
-            has_more = end < batch.rows.len();
+            let has_more = batches.next_if(|_| end == batch.rows.len()).is_none();
             batch.written_rows.store(if has_more { end } else { 0 }, Ordering::Relaxed);
         }
         result

@@ -19,6 +19,8 @@ pub struct ScrapeConfig {
     pub sources_file: Option<PathBuf>,
     /// The limit of scrapers in one workspace.
     pub scrapers_max: usize,
+    /// The scrapes per second that the fast jobs of all tenants may cost this node.
+    pub fast_rate_max: usize,
 }
 
 impl ScrapeConfig {
@@ -37,6 +39,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> ScrapeConfig {
         add_external_labels: reader.read(&settings::SCRAPE_ADD_EXTERNAL_LABELS, value::boolean),
         sources_file: reader.read(&settings::SCRAPE_SOURCES_FILE, value::optional_path),
         scrapers_max: reader.read(&settings::SCRAPE_SCRAPERS_MAX, value::count),
+        fast_rate_max: reader.read(&settings::SCRAPE_FAST_RATE_MAX, value::count).saturating_mul(crate::compute::cores()),
     }
 }
 

@@ -5,6 +5,7 @@ use crate::definitions::{Pool, Problem};
 use crate::list::merge::{self, Progress};
 use crate::list::{Entry, List, ListedPool, Origin, Shared, Spec};
 use crate::status::{Dropped, Filter, Report};
+use model::time::format_duration;
 use parking_lot::Mutex;
 use scrape_config::LabelSet;
 use scrape_config::discovery::{Discovery, TargetGroup};
@@ -149,6 +150,11 @@ impl PoolDraft {
             messages.push("service discovery has not answered yet".to_owned());
         }
         messages.extend(self.relabeled().flat_map(|targets| &targets.errors).cloned());
+        let raised: u64 = self.relabeled().map(|targets| targets.raised_count).sum();
+        if raised > 0 {
+            let floor = format_duration(self.pool.job.interval_ms_min);
+            messages.push(format!("the interval of {raised} target(s) is raised to {floor}, which is the shortest that is allowed"));
+        }
         messages.extend(self.built.get().and_then(ListedPool::limit_error));
         messages
     }

@@ -4,6 +4,7 @@ use db_client::scrape::ScrapeLimit;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 
 const TARGETS: &str = "flotilla_scrape_targets";
+const SLOWED_TARGETS: &str = "flotilla_scrape_slowed_targets";
 const SCRAPES: &str = "flotilla_scrapes_total";
 const FAILURES: &str = "flotilla_scrape_failures_total";
 const MISSED: &str = "flotilla_scrape_missed_slots_total";
@@ -27,6 +28,10 @@ pub(super) fn describe() {
          Kubernetes discovery has never worked, plus one if some monitors or other pools cannot be listed."
     );
     describe_gauge!(TARGETS, "Targets that this node owns, by workspace.");
+    describe_gauge!(
+        SLOWED_TARGETS,
+        "Of those, the targets that it scrapes less often than configured, because of `--scrape.max-fast-rate`."
+    );
     describe_counter!(SCRAPES, "Scrapes whose result was recorded, by workspace.");
     describe_counter!(FAILURES, "Scrapes that recorded `up` 0, by workspace.");
     describe_counter!(MISSED, "Slots that this node skipped because it was late, paused or cut off. Another node may have scraped them.");
@@ -52,6 +57,10 @@ pub(crate) fn set_targets(workspace: &str, targets: usize) {
     gauge!(TARGETS, "workspace" => workspace.to_owned()).set(targets as f64);
     let of_prometheus = [INVALID_TARGETS, OVER_TARGETS, OVER_LABELS, OVER_BODY_SIZE, OVER_SAMPLES, OVER_BUCKETS];
     [SCRAPES, FAILURES, MISSED, DROPPED, DISCOVERY_FAILURES].into_iter().chain(of_prometheus).for_each(|name| count(name, workspace, 0));
+}
+
+pub(crate) fn set_slowed_targets(workspace: &str, targets: usize) {
+    gauge!(SLOWED_TARGETS, "workspace" => workspace.to_owned()).set(targets as f64);
 }
 
 pub(crate) fn set_faulty_pools(workspace: &str, count: usize) {

@@ -170,7 +170,7 @@ impl Backfill {
         let mut progressed_at = Instant::now();
         loop {
             let workspace = current_workspace(&self.node, &self.id, first.header.created_ms)?;
-            let results = join_all(batches.iter().map(|batch| batch.write(&workspace))).await;
+            let results = join_all(batches.iter().map(|batch| batch.write(&workspace, &[]))).await;
             let failures: Vec<Option<WriteFailureKind>> = results.into_iter().map(|result| Some(result.err()?.kind)).collect();
             let pauses: Vec<Option<Duration>> = failures.iter().map(|failure| retry_pause((*failure)?)).collect();
             let Some(pause) = pauses.iter().flatten().min().copied() else { return Some(()) };

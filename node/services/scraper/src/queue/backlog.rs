@@ -110,23 +110,25 @@ impl<T> Backlog<T> {
         Some((workspace.clone(), dropped.value))
     }
 
-    /// Takes the oldest batch of each target: one large one, and small ones up to half of the workspace's share. Also returns whether
-    /// batches are left.
-    pub(super) fn take(&mut self, workspace: &str) -> (Vec<Waiting<T>>, bool) {
+    /// Takes the oldest batch of each target: one large one, and small ones up to half of the workspace's share. Small ones that
+    /// `may_follow` come with the earlier ones of their target. Also returns whether batches are left.
+    pub(super) fn take(&mut self, workspace: &str, may_follow: impl Fn(&T) -> bool) -> (Vec<Waiting<T>>, bool) {
         let mut room = self.bytes_max / self.workspaces.len().max(1) / 2;
         let small_bytes = self.small_bytes();
         let Some(own) = self.workspaces.get_mut(workspace) else { return (Vec::new(), false) };
         let (mut round, mut targets, mut later) = (Vec::new(), HashSet::new(), Vec::new());
-        let mut has_large = false;
+        let (mut has_large, mut left_behind) = (false, HashSet::new());
         while round.len() < ROUND_BATCHES_MAX && (room > 0 || round.is_empty()) {
             let Some(batch) = own.waiting.pop_front() else { break };
             let is_large = batch.bytes > small_bytes;
-            if targets.insert(batch.target) && !(is_large && has_large) {
+            let is_next = targets.insert(batch.target) || (!is_large && may_follow(&batch.value) && !left_behind.contains(&batch.target));
+            if is_next && !(is_large && has_large) {
                 // The first batch and the large one are free, so that one that is refused again and again holds back no other target.
                 room = room.saturating_sub(if round.is_empty() || is_large { 0 } else { batch.bytes });
                 has_large |= is_large;
                 round.push(batch);
             } else {
+                left_behind.insert(batch.target);
                 later.push(batch);
             }
         }
@@ -198,17 +200,26 @@ mod tests {
         for (target, value) in [(1, 10), (1, 11), (2, 20), (2, 21)] {
             push(&mut backlog, "w", target, 10, value);
         }
-        let (mut round, has_more) = backlog.take("w");
+        let (mut round, has_more) = backlog.take("w", |_| false);
         assert_eq!((values(&round), has_more), (vec![10, 20], true));
         round.truncate(1);
         assert!(backlog.finish("w", 20, round));
-        assert_eq!(values(&backlog.take("w").0), [10, 21]);
+        assert_eq!(values(&backlog.take("w", |_| false).0), [10, 21]);
         assert!(backlog.finish("w", 20, Vec::new()));
-        assert_eq!(values(&backlog.take("w").0), [11]);
+        assert_eq!(values(&backlog.take("w", |_| false).0), [11]);
         assert!(backlog.push("w", Waiting { target: 3, bytes: 10, value: 30 }).is_none(), "the writer is still running");
         assert!(backlog.finish("w", 10, Vec::new()));
-        backlog.take("w");
+        backlog.take("w", |_| false);
         assert!(!backlog.finish("w", 10, Vec::new()) && backlog.workspaces.is_empty());
+    }
+
+    #[test]
+    fn batches_share_a_round_with_their_predecessors_but_overtake_none() {
+        let mut backlog = Backlog::new(1000);
+        for (target, value) in [(1, 10), (1, 12), (2, 20), (2, 21), (2, 22), (1, 14)] {
+            push(&mut backlog, "w", target, 10, value);
+        }
+        assert_eq!(values(&backlog.take("w", |value| value % 2 == 0).0), [10, 12, 20, 14]);
     }
 
     #[test]
@@ -231,7 +242,7 @@ mod tests {
         let mut backlog = Backlog::new(100);
         assert!(push(&mut backlog, "w", 1, 500, 1).is_empty() && push(&mut backlog, "w", 2, 10, 2).is_empty());
         assert_eq!(push(&mut backlog, "w", 1, 500, 3), [("w".to_owned(), 1)]);
-        assert_eq!(values(&backlog.take("w").0), [2, 3]);
+        assert_eq!(values(&backlog.take("w", |_| false).0), [2, 3]);
     }
 
     #[test]
@@ -242,13 +253,13 @@ mod tests {
         }
         assert_eq!(push(&mut backlog, "w", 0, 5, 100), []);
         assert!(!backlog.is_crowded("w"));
-        let (mut round, _) = backlog.take("w");
+        let (mut round, _) = backlog.take("w", |_| false);
         assert_eq!(values(&round), [1, 100]);
         assert_eq!(push(&mut backlog, "w", 0, 5, 101), []);
         assert_eq!(push(&mut backlog, "w", 12, 500, 13), [("w".to_owned(), 12)]);
         round.truncate(1);
         backlog.finish("w", 505, round);
-        assert_eq!(values(&backlog.take("w").0), [2, 101], "a large batch that has failed waits for the others");
+        assert_eq!(values(&backlog.take("w", |_| false).0), [2, 101], "a large batch that has failed waits for the others");
     }
 
     #[test]

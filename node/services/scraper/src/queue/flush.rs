@@ -1,4 +1,4 @@
-//! Writes the waiting scrapes of a workspace on all nodes, before its rules read them.
+//! Writes the waiting scrapes of a workspace at once: before its rules read them, and when subsecond targets have answered.
 
 use crate::ScraperHandle;
 use crate::rpc::{Message, ask};
@@ -6,13 +6,19 @@ use db_client::scrape::ScrapeQueues;
 use futures::future::{BoxFuture, join, join_all};
 use model::StoreId;
 use model::planted::{self, Bug};
+use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::oneshot;
+use tokio_util::task::TaskTracker;
 
 /// The writer of the workspace drops this when it has made the attempts.
 pub(super) type FlushRequest = oneshot::Sender<()>;
 
 /// The most requests that the writer of a workspace holds. Further ones wait.
 pub(super) const FLUSH_REQUESTS_MAX: usize = 1024;
+
+/// How long the samples of a subsecond target wait for slower targets of the same slot.
+const GATHER_MAX: Duration = Duration::from_millis(20);
 
 impl ScrapeQueues for ScraperHandle {
     fn flush<'a>(&'a self, workspace: &'a str) -> BoxFuture<'a, ()> {
@@ -31,6 +37,19 @@ pub(crate) async fn flush_locally(node: &ScraperHandle, workspace: &str) {
     // A writer that has ended has left no batch.
     let _ = requests.send(request).await;
     let _ = done.await;
+}
+
+/// Flushes in the background when `scrapes` have ended.
+pub(crate) fn flush_after(node: &Arc<ScraperHandle>, workspace: &str, scrapes: TaskTracker) {
+    scrapes.close();
+    let (own, workspace) = (Arc::clone(node), workspace.to_owned());
+    node.local.tasks().spawn("write of subsecond scrapes", async move {
+        if tokio::time::timeout(GATHER_MAX, scrapes.wait()).await.is_err() {
+            flush_locally(&own, &workspace).await;
+            scrapes.wait().await;
+        }
+        flush_locally(&own, &workspace).await;
+    });
 }
 
 /// Returns the other nodes that may have scrapes of the workspace. A workspace without pools costs no request.

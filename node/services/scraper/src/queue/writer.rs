@@ -1,10 +1,12 @@
 //! Writes the batches that wait in memory, and moves them to the spool when they cannot be written.
 
+use super::backlog::Waiting;
 use super::flush::{FLUSH_REQUESTS_MAX, FlushRequest};
 use super::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, Write, current_workspace, spool, turn};
 use crate::scheduler::TICK_MS;
 use crate::{ScraperHandle, metrics};
 use base::task::isolated;
+use db_client::scrape::ScrapeBatch;
 use db_client::write::WriteFailureKind;
 use futures::future::join_all;
 use std::sync::Arc;
@@ -29,6 +31,8 @@ struct QueueWriter {
     progressed_at: Instant,
     /// Whether a shard was unavailable in the last round.
     is_blocked: bool,
+    /// Whether a write has failed in the last round. Batches then go one by one, because a limit may refuse a larger write for ever.
+    has_failed: bool,
     /// The pause before the next round, if that does not wait for a tick.
     pause: Option<Duration>,
     flush_requests: mpsc::Receiver<FlushRequest>,
@@ -39,7 +43,16 @@ struct QueueWriter {
 /// Writes the batches of a workspace until none is left.
 pub(super) async fn run(node: Arc<ScraperHandle>, workspace: String, flush_requests: mpsc::Receiver<FlushRequest>) {
     let progressed_at = Instant::now();
-    let mut writer = QueueWriter { node, workspace, progressed_at, is_blocked: false, pause: None, flush_requests, flushing: Vec::new() };
+    let mut writer = QueueWriter {
+        node,
+        workspace,
+        progressed_at,
+        is_blocked: false,
+        has_failed: false,
+        pause: None,
+        flush_requests,
+        flushing: Vec::new(),
+    };
     loop {
         writer.wait().await;
         let has_work = writer.step().await;
@@ -101,13 +114,18 @@ impl QueueWriter {
 
     /// The batches of one round reach their shards together, and share log entries.
     async fn write_round(&mut self) -> bool {
-        let (round, has_more) = self.node.queue.backlog.lock().take(&self.workspace);
+        let (mut round, has_more) = self.node.queue.backlog.lock().take(&self.workspace, |write| write.is_subsecond && !self.has_failed);
+        if round.iter().any(|waiting| waiting.value.is_subsecond) {
+            round.sort_by_key(|waiting| waiting.target);
+        }
+        let of_targets = round.chunk_by(|a, b| (a.target, a.value.created_ms) == (b.target, b.value.created_ms));
+        let writes = of_targets.map(async |batches| std::iter::repeat_n(write(&self.node, &self.workspace, batches).await, batches.len()));
         let began = Instant::now();
         let is_crowded = || self.node.queue.backlog.lock().is_crowded(&self.workspace);
         let must_spool = || turn::is_cut_off(&self.node) || self.is_closing() || (began.elapsed() >= GATHER_MAX && is_crowded());
         let failures = tokio::select! {
             biased;
-            failures = join_all(round.iter().map(|waiting| write(&self.node, &self.workspace, &waiting.value))) => failures,
+            failures = join_all(writes) => failures.into_iter().flatten().collect(),
             () = turn::until(must_spool) => vec![Some(WriteFailureKind::Unavailable(Duration::ZERO)); round.len()],
         };
         self.is_blocked = failures.iter().any(|failure| matches!(failure, Some(WriteFailureKind::Unavailable(_))));
@@ -115,6 +133,7 @@ impl QueueWriter {
             self.progressed_at = Instant::now();
         }
         let retries: Vec<Option<Duration>> = failures.into_iter().map(|failure| retry_pause(failure?)).collect();
+        self.has_failed = retries.iter().any(Option::is_some);
         // While some writes succeed, the batches that wait behind them go on at once.
         self.pause = if has_more && retries.contains(&None) { Some(Duration::ZERO) } else { retries.iter().flatten().min().copied() };
         let bytes = round.iter().map(|waiting| waiting.bytes).sum();
@@ -131,11 +150,13 @@ pub(super) fn retry_pause(failure: WriteFailureKind) -> Option<Duration> {
     }
 }
 
-/// Makes one attempt, and returns its failure.
-async fn write(node: &ScraperHandle, id: &str, write: &Write) -> Option<WriteFailureKind> {
+/// Makes one attempt to write consecutive batches of a target, and returns its failure.
+async fn write(node: &ScraperHandle, id: &str, batches: &[Waiting<Write>]) -> Option<WriteFailureKind> {
+    let (Waiting { value: write, .. }, later) = batches.split_first()?;
+    let later: Vec<&dyn ScrapeBatch> = later.iter().map(|waiting| &*waiting.value.batch).collect();
     let workspace = current_workspace(node, id, write.created_ms)?;
-    let Some(result) = isolated("scrape writer", write.batch.write(&workspace)).await else {
-        metrics::scrapes::count_dropped(id, write.batch.samples());
+    let Some(result) = isolated("scrape writer", write.batch.write(&workspace, &later)).await else {
+        metrics::scrapes::count_dropped(id, batches.iter().map(|waiting| waiting.value.batch.samples()).sum());
         return None;
     };
     write.status.set(result.as_ref().err().map(ToString::to_string));

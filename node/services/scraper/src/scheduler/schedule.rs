@@ -134,6 +134,10 @@ impl<T: Clone> Schedule<T> {
         std::mem::take(&mut self.missed)
     }
 
+    pub(crate) fn target(&self, hash: u64) -> Option<&T> {
+        self.planned.get(&hash).map(|planned| &planned.target)
+    }
+
     /// The targets from a hash on, in order.
     pub(crate) fn targets(&self, from: u64) -> impl Iterator<Item = (u64, &T)> {
         self.planned.range(from..).map(|(hash, planned)| (*hash, &planned.target))

@@ -21,11 +21,15 @@ use scrape_config::source::Access;
 use scrape_config::target::Histograms;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
-/// The most slots of one target that are in progress. A failed scrape waits for its confirmation while the next one starts.
-const SLOTS_IN_PROGRESS_MAX: usize = 4;
+/// A failed scrape waits for its confirmation while the next ones start. So the slots of a target that are in progress may span that time.
+const IN_PROGRESS_MS_MAX: u32 = CONFIRMATION_MAX.as_millis() as u32;
+/// This many slots may be in progress, however long they are.
+const SLOTS_IN_PROGRESS_MIN: u32 = 4;
 /// A request that ends this long after its timeout was interrupted by a pause of the process. Its data may be of a later slot.
 const OVERRUN_MAX: Duration = Duration::from_millis(500);
 /// How long the scrapes of a target may fail for lack of the node's resources before they write `up` 0.
@@ -41,6 +45,8 @@ pub(super) struct Member {
     /// Set while the pool exceeds its `target_limit`.
     pub(super) limit_error: Option<Arc<str>>,
     pub(super) location: Location,
+    /// Orders the requests of a subsecond target. Two at once could be answered in reverse, and make its counters fall.
+    pub(super) turn: tokio::sync::Mutex<()>,
 }
 
 impl Member {
@@ -67,6 +73,8 @@ pub(super) struct Scraped {
     /// For each member whose latest results the node may have caused: when the first of them was withheld.
     withheld_at: Mutex<BTreeMap<u64, Duration>>,
     write_status: WriteStatus,
+    /// The size of the bodies of its latest slot.
+    body_bytes: AtomicUsize,
 }
 
 /// The latest scrape of one member, and its metadata.
@@ -105,11 +113,16 @@ impl Scraped {
             hash,
             members,
             series,
-            in_progress: Arc::new(Semaphore::new(SLOTS_IN_PROGRESS_MAX)),
+            in_progress: Arc::new(Semaphore::new(IN_PROGRESS_MS_MAX as usize)),
             last,
             withheld_at: Mutex::default(),
             write_status,
+            body_bytes: AtomicUsize::new(0),
         }
+    }
+
+    pub(super) fn body_bytes(&self) -> usize {
+        self.body_bytes.load(Ordering::Relaxed)
     }
 
     pub(super) fn set_members(&self, members: Vec<Member>) {
@@ -131,8 +144,10 @@ impl Scraped {
         members.iter().filter(|member| filter.has_pool(&member.pool)).filter_map(outcome).collect()
     }
 
-    pub(super) fn start_scrape(self: Arc<Self>, node: &Arc<ScraperHandle>, slots: Slots, slot_ms: i64) {
-        let Ok(permit) = Arc::clone(&self.in_progress).try_acquire_owned() else {
+    /// Holds `awaited` until the samples are queued.
+    pub(super) fn start_scrape(self: Arc<Self>, node: &Arc<ScraperHandle>, slots: Slots, slot_ms: i64, awaited: Option<TaskTrackerToken>) {
+        let span_ms = u32::try_from(slots.interval_ms()).unwrap_or(u32::MAX).min(IN_PROGRESS_MS_MAX / SLOTS_IN_PROGRESS_MIN);
+        let Ok(permit) = Arc::clone(&self.in_progress).try_acquire_many_owned(span_ms) else {
             return metrics::scrapes::count_missed(&self.workspace, 1);
         };
         let (own, running) = (Arc::clone(node), node.scheduler.running.token());
@@ -141,7 +156,7 @@ impl Scraped {
                 self.series.lock().await.clear();
                 metrics::scrapes::count_missed(&self.workspace, 1);
             }
-            drop((permit, running));
+            drop((permit, running, awaited));
         });
     }
 
@@ -167,6 +182,10 @@ impl Scraped {
         let (mut tracked, fetched) = tokio::join!(self.series.lock(), requests);
         let fetched: Vec<Fetched<'_>> = fetched.into_iter().flatten().collect();
         let missed = due.len() - fetched.len();
+        if missed == 0 {
+            let bodies = fetched.iter().filter_map(|fetched| fetched.result.as_ref().ok());
+            self.body_bytes.store(bodies.map(|body| body.bytes.len()).sum(), Ordering::Relaxed);
+        }
         metrics::scrapes::count_missed(&self.workspace, missed as u64);
         let Some(workspace) = node.metadata.view().workspace(&self.workspace).filter(|known| known.record.created_ms == self.created_ms)
         else {
@@ -203,6 +222,7 @@ impl Scraped {
                 return None;
             }
         };
+        let turn = if slots.is_subsecond() { Some(member.turn.lock().await) } else { None };
         let time_ms = super::now_ms(node).filter(|now_ms| slots.is_in_time(slot_ms, *now_ms))?;
         let host_error = if let Location::LostHost(error) = &member.location { Some(error) } else { None };
         if let Some(error) = member.limit_error.as_ref().or(host_error) {
@@ -211,6 +231,7 @@ impl Scraped {
         let start = node.local.clock().monotonic();
         let contact = *node.scheduler.contact.borrow();
         let Exchange { result, end } = self.exchange(node, member).await?;
+        drop(turn);
         let (duration, is_too_large) =
             (end.saturating_sub(start), matches!(result, Err(FetchError::TooLarge { .. } | FetchError::LargerThanMemory { .. })));
         let overrun = Some(duration.saturating_sub(timeout(member))).filter(|overrun| *overrun > OVERRUN_MAX);
@@ -283,12 +304,9 @@ impl Scraped {
     }
 
     fn push(&self, node: &Arc<ScraperHandle>, slot_ms: i64, batch: Box<dyn ScrapeBatch>) {
-        queue::push(
-            node,
-            &self.workspace,
-            self.hash,
-            Write { batch, slot_ms, created_ms: self.created_ms, status: self.write_status.clone() },
-        );
+        let is_subsecond = self.members.lock().iter().any(|member| Slots::new(0, member.entry.target.interval_ms).is_subsecond());
+        let write = Write { batch, slot_ms, created_ms: self.created_ms, status: self.write_status.clone(), is_subsecond };
+        queue::push(node, &self.workspace, self.hash, write);
     }
 }
 

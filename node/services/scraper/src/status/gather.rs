@@ -11,6 +11,8 @@ use crate::{ScraperHandle, sync};
 use db_client::CallError;
 use futures::future::{BoxFuture, join_all};
 use model::StoreId;
+use model::time::format_duration;
+use scrape_config::source::Access;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Gathers the status. A workspace that has nothing to scrape has an empty one.
@@ -41,6 +43,10 @@ pub fn gather<'a>(node: &'a ScraperHandle, workspace: &'a str, filter: &'a Filte
             planned.unwrap_or_else(|| Owners::new(node.local.store_id(), node.local.is_fit(), &fit_others(node), workspace, list.version));
 
         let owners = owners.with_hosts(Hosts::of(node, workspace));
+        for announced in node.lists.reachable(node).into_iter().chain([node.lists.announcement(node).into()]) {
+            let Some(floor_ms) = announced.floors_ms.get(workspace) else { continue };
+            report.problems.extend(slowed_pools(&list, *floor_ms, &name(StoreId(announced.store))));
+        }
         let mut asked = BTreeSet::new();
         if filter.active && !list.pools.is_empty() {
             let placed = list.pools.values().flat_map(ListedPool::entries).filter(|entry| owners.hosts().of_target(entry).is_some());
@@ -60,6 +66,21 @@ pub fn gather<'a>(node: &'a ScraperHandle, workspace: &'a str, filter: &'a Filte
         let assemble = move || Status { missing_nodes, ..assemble(&list, report, &filter, outcomes, &owners, &names) };
         base::task::blocking(assemble).await.map_err(CallError::unavailable)
     })
+}
+
+/// Names the pools that a node scrapes less often than they ask for.
+fn slowed_pools(list: &List, floor_ms: i64, node: &str) -> Vec<Problem> {
+    let is_slowed =
+        |pool: &ListedPool| pool.spec.access != Access::Operator && pool.entries().any(|entry| entry.target.interval_ms < floor_ms);
+    let message = format!(
+        "node {node} scrapes it only every {}, because the fast jobs of the workspace exceed their share of --scrape.max-fast-rate",
+        format_duration(floor_ms)
+    );
+    list.pools
+        .iter()
+        .filter(|(_, pool)| is_slowed(pool))
+        .map(|(name, _)| Problem { subject: name.clone(), message: message.clone() })
+        .collect()
 }
 
 async fn outcomes_of(node: &ScraperHandle, store: StoreId, workspace: &str, filter: &Filter) -> Result<Vec<(u64, Outcome)>, CallError> {

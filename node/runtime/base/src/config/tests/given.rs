@@ -69,6 +69,7 @@ pub(super) const GIVEN: &[(&str, &str)] = &[
     ("scrape.add_external_labels", "true"),
     ("scrape.sources_file", "/etc/flotilla/sources.yml"),
     ("scrape.max_scrapers", "3"),
+    ("scrape.max_fast_rate", "7"),
     ("dashboards.directory", "/etc/flotilla/dashboards"),
     ("dashboards.workspace", "platform"),
     ("egress.allow", "127.0.0.1"),
