@@ -51,6 +51,10 @@ fn main() -> ExitCode {
         Command::Up(args) => up::run(&args).unwrap_or_else(|error| fail(EXIT_USAGE, &error)),
         Command::Ctl(args) => match ctl::resolve_alias(*args).and_then(|args| ctl::run(&args, recover_data)) {
             Ok(text) => say(format_args!("{text}")),
+            Err(ctl::CtlError::Incomplete { output }) => {
+                say(format_args!("{output}"));
+                ExitCode::from(file_tools::EXIT_INCOMPLETE)
+            }
             Err(error) => fail(1, &error),
         },
         Command::Tool(args) => file_tools::run(&args),

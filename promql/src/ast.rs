@@ -2,6 +2,7 @@
 
 mod chain;
 mod duration;
+mod rename;
 
 pub use duration::{Duration, DurationError, DurationErrorReason, DurationExpr, DurationKind, DurationOp, QueryTimes};
 

@@ -126,6 +126,12 @@ pub enum CtlError {
         /// What was missing at the last check.
         obstacle: String,
     },
+    /// The command has reached its end, but has left something out.
+    #[error("{output}")]
+    Incomplete {
+        /// What it prints.
+        output: String,
+    },
     /// The user did not confirm the command.
     #[error("cancelled: nothing was changed")]
     Declined,
@@ -187,7 +193,11 @@ fn execute(args: &CtlArgs, recover_data: RecoverData) -> Result<String, CtlError
         CtlCommand::Wait(command) => runtime.block_on(wait::run(args, command)),
         _ => runtime.block_on(versions::reporting_removed(args, ask(args, &confirmed))),
     }?;
-    if args.json { Ok(data.to_string()) } else { show::show(&args.command, &data) }
+    let output = if args.json { data.to_string() } else { show::show(&args.command, &data)? };
+    match &args.command {
+        CtlCommand::Rules(command) if command.is_incomplete(&data)? => Err(CtlError::Incomplete { output }),
+        _ => Ok(output),
+    }
 }
 
 /// What was done on this machine, as JSON or for people.
@@ -272,12 +282,15 @@ impl Caller {
     }
 
     async fn send_json(&self, method: Method, path: &str, body: &Value) -> Result<Response<Bytes>, CtlError> {
-        let mut request = Request::builder().method(method).uri(format!("{}/{path}", self.url)).header(CONTENT_TYPE, "application/json");
+        self.send(method, path, "application/json", body.to_string().into()).await
+    }
+
+    async fn send(&self, method: Method, path: &str, content_type: &str, body: Bytes) -> Result<Response<Bytes>, CtlError> {
+        let mut request = Request::builder().method(method).uri(format!("{}/{path}", self.url)).header(CONTENT_TYPE, content_type);
         if let Some(value) = self.credentials.header() {
             request = request.header(AUTHORIZATION, value);
         }
-        let request = request.body(Bytes::from(body.to_string())).map_err(ClientError::from)?;
-        Ok(self.client.send(request).await?)
+        Ok(self.client.send(request.body(body).map_err(ClientError::from)?).await?)
     }
 }
 

@@ -132,6 +132,7 @@ async fn a_group_reads_the_sources_that_its_author_may_read_and_no_successor_of_
     assert_eq!(yaml::from_slice::<Value>(get(owner, "/config/v1/rules/n/g").await.as_bytes()).unwrap(), group);
     expect(202, &stranger, Method::POST, "/config/v1/rules/n", "name: other\nrules: []").await;
     expect(403, &stranger, Method::POST, &format!("/config/v1/rules/n/g/backfill?start={}", now_ms() / 1000 - 60), "").await;
+    expect(403, &stranger, Method::GET, &format!("/config/v1/backfill/n?replace=true&start={}", now_ms() / 1000 - 60), "").await;
 
     let query = async |text: &str| owner.data(&format!("/api/v1/query?query={}", escape(text))).await["result"].take();
     let counted = eventually_async("the rules run", async || query("of_b").await.get(0).cloned()).await;
@@ -140,6 +141,14 @@ async fn a_group_reads_the_sources_that_its_author_may_read_and_no_successor_of_
     assert_eq!([0, 1].map(|at| copied[at]["metric"]["__tenant_id__"].clone()), ["a", "b"]);
     let time_ms = (copied[0]["values"][0][0].as_f64().unwrap() * 1000.0).round() as i64;
     assert!(time_ms % 1000 == 0 && time_ms <= now_ms() - 30_000, "{time_ms}");
+
+    let aliased = r#"{name: aliased, interval: 1s, source_tenants: [a, b], rules: [{record: others, expr: 'count(m{__workspace__!="b"})'},
+        {alert: Each, expr: 'count by (__workspace__) (m)', labels: {own: '{{ query "count(m{__workspace__=`a`})" | first | value }}'}}]}"#;
+    expect(202, owner, Method::POST, "/config/v1/rules/p", aliased).await;
+    let alerts =
+        eventually_async("an alert for each source", async || Some(query("ALERTS").await).filter(|all| all.get(1).is_some())).await;
+    assert_eq!([0, 1].map(|at| ["__tenant_id__", "own"].map(|name| alerts[at]["metric"][name].clone())), [["a", "1"], ["b", "1"]]);
+    assert_eq!(eventually_async("the count", async || query("others").await.get(0).cloned()).await["value"][1], "1");
 
     let again =
         "{name: again, interval: 1s, source_tenants: [default], rules: [{record: again, expr: 'copy{original___tenant_id__=\"b\"}'}]}";

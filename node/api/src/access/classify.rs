@@ -86,7 +86,7 @@ fn of_read(endpoint: ReadEndpoint) -> Effect {
 fn of_ruler(endpoint: RulerEndpoint) -> Effect {
     use RulerEndpoint as E;
     match endpoint {
-        E::Rules | E::Alerts | E::Alertmanagers | E::GetGroups => Effect::ReadsAll,
+        E::Rules | E::Alerts | E::Alertmanagers | E::GetGroups | E::PlanBackfill => Effect::ReadsAll,
         E::PutGroup | E::PutNamespace | E::DeleteGroups | E::MoveGroup | E::Backfill | E::PutSettings => Effect::ChangesAll,
         E::GetSettings => Effect::None,
     }
@@ -143,7 +143,7 @@ pub(crate) fn aliases(endpoint: Endpoint, has_group: bool, is_new: bool) -> &'st
         Endpoint::Ruler(R::PutGroup | R::PutNamespace) if is_new => {
             &[A::PutRuleGroupsNamespace, A::CreateRuleGroupsNamespace, A::QueryMetrics, A::RemoteWrite]
         }
-        Endpoint::Ruler(R::PutGroup | R::PutNamespace | R::MoveGroup | R::Backfill) => {
+        Endpoint::Ruler(R::PutGroup | R::PutNamespace | R::MoveGroup | R::Backfill | R::PlanBackfill) => {
             &[A::PutRuleGroupsNamespace, A::QueryMetrics, A::RemoteWrite]
         }
         // The settings decide where the alerts of rules are sent.

@@ -74,6 +74,7 @@ pub async fn answer(
             Box::pin(relocate::answer(node, id, granted, asked, body)).await
         }
         E::Backfill => backfill::answer(node, id, granted, &namespace.unwrap_or_default(), &group.unwrap_or_default(), &params).await,
+        E::PlanBackfill => Box::pin(backfill::plan(node, id, granted, &namespace.unwrap_or_default(), &params)).await,
         E::GetSettings => settings::get(node, id).await,
         E::PutSettings => {
             settings::put(node, granted, id, body, condition::expect(node, granted, precondition, Part::RuleSettings(id.to_owned()))).await

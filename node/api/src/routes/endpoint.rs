@@ -304,6 +304,8 @@ pub enum RulerEndpoint {
     MoveGroup,
     /// Evaluates past slots of one group, and imports the results.
     Backfill,
+    /// Lists the groups of a backfill, and the series that it would replace.
+    PlanBackfill,
     /// Returns the rule settings.
     GetSettings,
     /// Replaces the rule settings.

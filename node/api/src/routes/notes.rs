@@ -26,6 +26,7 @@ impl Endpoint {
             Self::Ruler(R::DeleteGroups) => "A namespace is deleted with its last group.",
             Self::Ruler(R::MoveGroup) => "Renames a group or moves it to another namespace.",
             Self::Ruler(R::Backfill) => "Runs one batch of a backfill.",
+            Self::Ruler(R::PlanBackfill) => "Lists the groups of a backfill, and the series that it would replace.",
             Self::Ruler(R::GetSettings) => "Hides passwords.",
             Self::IngestRules(IngestRulesEndpoint::GetIngestStatus) => "Reports the series that only a standby HA replica sends.",
             Self::IngestRules(IngestRulesEndpoint::PutIngestRules) | Self::OtlpSettings => "PUT takes YAML or JSON.",

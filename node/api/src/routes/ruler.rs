@@ -33,6 +33,7 @@ pub(super) static ROUTES: &[[Route; 3]] = &[
     prefixed!(DELETE, "/config/v1/rules/{name}/{group}", DeleteRulerConfig, DeleteGroups),
     prefixed!(POST, "/config/v1/rules/{name}/{group}/move", PutRulerConfig, MoveGroup),
     prefixed!(POST, "/config/v1/rules/{name}/{group}/backfill", PutRulerConfig, Backfill),
+    prefixed!(GET, "/config/v1/backfill/{name}", PutRulerConfig, PlanBackfill),
     prefixed!(GET, "/config/v1/rule-settings", GetRulerConfig, GetSettings),
     prefixed!(PUT, "/config/v1/rule-settings", PutRulerConfig, PutSettings),
 ];

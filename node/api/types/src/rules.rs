@@ -67,6 +67,20 @@ pub struct Backfilled {
     pub next_start_ms: Option<i64>,
 }
 
+/// What a backfill of a namespace consists of.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BackfillPlan {
+    /// The groups that have recording rules, in the order of their file.
+    pub groups: Vec<String>,
+    /// The range, as far as it is in the past and within the retention.
+    pub start_ms: i64,
+    /// Its end, inclusive.
+    pub end_ms: i64,
+    /// The series to delete in the range, if they are to be replaced.
+    pub selectors: Vec<String>,
+}
+
 /// The outcome of a test notification.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReceiverTest {

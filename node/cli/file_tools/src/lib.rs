@@ -10,7 +10,7 @@ mod transfer;
 
 pub use exchange::block::Meta as BlockMeta;
 pub use import::DataDirectory;
-pub use transfer::{TrustArgs, credentials, with_scheme};
+pub use transfer::{EXIT_INCOMPLETE, TrustArgs, credentials, with_scheme};
 
 use clap::{Args, Subcommand};
 use std::io::{stderr, stdout};

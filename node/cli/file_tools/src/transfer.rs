@@ -30,7 +30,7 @@ use model::Labels;
 use tokio::runtime::Runtime;
 
 /// Exit code of a run that reached the end but could not transfer everything.
-const EXIT_INCOMPLETE: u8 = 3;
+pub const EXIT_INCOMPLETE: u8 = 3;
 
 /// Why an import or export stopped.
 #[derive(Debug, thiserror::Error)]

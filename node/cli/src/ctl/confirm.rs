@@ -23,13 +23,19 @@ pub(super) fn confirm(args: &CtlArgs, recover_data: RecoverData) -> Result<Tag, 
         Ok(None) => return Ok(tag),
         Ok(Some(loss)) => loss,
         // These commands would fail for the same cause.
-        Err(error) if matches!(args.command, CtlCommand::Recover(_) | CtlCommand::Cost(_)) => return Err(error),
+        Err(error) if matches!(args.command, CtlCommand::Recover(_) | CtlCommand::Cost(_)) || is_backfill(&args.command) => {
+            return Err(error);
+        }
         Err(error) => format!("Cannot tell what this command would destroy: {error}"),
     };
     write!(io::stderr().lock(), "{loss}\nContinue? [y/N] ")?;
     let mut answer = String::new();
     io::stdin().lock().take(ANSWER_BYTES_MAX).read_line(&mut answer)?;
     if matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes") { Ok(tag) } else { Err(CtlError::Declined) }
+}
+
+fn is_backfill(command: &CtlCommand) -> bool {
+    matches!(command, CtlCommand::Rules(RulesArgs { command: RulesCommand::Backfill(_), .. }))
 }
 
 /// A caller who may replace rules but not read them gets no tag.
@@ -75,6 +81,9 @@ fn loss(args: &CtlArgs, recover_data: RecoverData) -> Result<Option<String>, Ctl
             CtlCommand::Remove { node } => Ok(removal_loss(&nodes().await?, node)),
             CtlCommand::Rules(RulesArgs { workspace, command: RulesCommand::Delete { namespace, group } }) => {
                 rules::loss(&Caller::new(args)?, workspace, namespace, group.as_deref()).await
+            }
+            CtlCommand::Rules(RulesArgs { workspace, command: RulesCommand::Backfill(command) }) if command.replace => {
+                rules::backfill::loss(&Caller::new(args)?, workspace, command).await
             }
             CtlCommand::Alertmanager(AlertmanagerArgs { workspace, command: AlertmanagerCommand::Delete }) => {
                 Ok(Some(format!("The receivers and routes of workspace {workspace} will be deleted. Its alerts will notify nobody.")))

@@ -7,9 +7,8 @@ use super::show::aligned;
 use super::{Caller, CtlError, read_confirmed};
 use api_types::amp::{Namespace, Status};
 use api_types::rule_groups::{Group, Page};
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
-use axum::http::{Method, Request, Response};
-use base::client::{ClientError, escape};
+use axum::http::{Method, Response};
+use base::client::escape;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
@@ -52,7 +51,7 @@ pub enum RulesCommand {
         /// Name of the group.
         group: Option<String>,
     },
-    /// Evaluate the recording rules of a group over a past range, and import the results.
+    /// Evaluate recording rules over a past range, and import the results. Exits with 3 if some conflict or are refused.
     Backfill(backfill::BackfillArgs),
     /// Show or set the external labels and the external Alertmanagers.
     Settings {
@@ -66,6 +65,11 @@ impl RulesArgs {
     /// Returns how long a request of this command may take, if that differs from other commands.
     pub(super) fn timeout(&self) -> Option<std::time::Duration> {
         matches!(self.command, RulesCommand::Backfill(_)).then_some(backfill::TIMEOUT)
+    }
+
+    /// Whether the result of this command says that it has left something out.
+    pub(super) fn is_incomplete(&self, data: &Value) -> Result<bool, CtlError> {
+        Ok(matches!(self.command, RulesCommand::Backfill(_)) && decode::<backfill::Totals>(data)?.is_incomplete())
     }
 }
 
@@ -97,11 +101,7 @@ pub(crate) fn read_files(paths: &[PathBuf], namespace: Option<&str>) -> Result<V
 
 impl Caller {
     pub(crate) async fn send_yaml(&self, method: Method, path: &str, body: Bytes) -> Result<Response<Bytes>, CtlError> {
-        let mut request = Request::builder().method(method).uri(format!("{}/{path}", self.url)).header(CONTENT_TYPE, "application/yaml");
-        if let Some(value) = self.credentials.header() {
-            request = request.header(AUTHORIZATION, value);
-        }
-        Ok(self.client.send(request.body(body).map_err(ClientError::from)?).await?)
+        self.send(method, path, "application/yaml", body).await
     }
 }
 

@@ -20,10 +20,7 @@ use storage::read::scatter::{scatter, shards_in_range};
 use storage::read::stale::StaleReads;
 use tokio::time::Instant;
 
-pub use base::scope::WORKSPACE_LABEL;
-
-/// The label that tells the sources of a rule group apart. It is Mimir's, and unlike [`WORKSPACE_LABEL`] it can be stored.
-pub const TENANT_LABEL: &str = "__tenant_id__";
+pub use base::scope::{TENANT_LABEL, WORKSPACE_LABEL};
 
 /// One workspace of a request.
 #[derive(Clone, Debug)]

@@ -5,6 +5,7 @@ use crate::RuleDefinitions;
 use alerting::rules::{FileErrors, Rule, RuleFile, RuleGroup, RuleKind, parse_file};
 use base::compute::ComputeError;
 use base::config::Config;
+use base::scope::{TENANT_LABEL, WORKSPACE_LABEL};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use db_client::ContentUnavailable;
@@ -57,6 +58,8 @@ pub type Loaded = Result<Arc<Namespace>, DefinitionError>;
 pub struct Namespace {
     /// Its groups by name.
     pub groups: BTreeMap<String, Arc<Group>>,
+    /// Their names in the order of the file.
+    pub order: Vec<String>,
 }
 
 /// A rule group that is ready to be evaluated.
@@ -136,7 +139,9 @@ pub async fn load(node: &RuleDefinitions, workspace: &str, name: &str, stored: &
 impl Namespace {
     fn compile(data: &str, options: Options) -> Result<Self, DefinitionError> {
         let named = |group: RuleGroup| Ok((group.name.clone(), Arc::new(Group::compile(group, options)?)));
-        parse(data, options)?.groups.into_iter().map(named).collect::<Result<_, _>>().map(|groups| Self { groups })
+        let groups = parse(data, options)?.groups;
+        let order = groups.iter().map(|group| group.name.clone()).collect();
+        groups.into_iter().map(named).collect::<Result<_, _>>().map(|groups| Self { groups, order })
     }
 }
 
@@ -146,7 +151,10 @@ impl Group {
     /// # Errors
     /// An expression does not parse.
     pub fn compile(definition: RuleGroup, options: Options) -> Result<Self, DefinitionError> {
-        let exprs = definition.rules.iter().map(|rule| promql::parse_with(&rule.expr, options)).collect::<Result<Vec<_>, _>>()?;
+        let mut exprs = definition.rules.iter().map(|rule| promql::parse_with(&rule.expr, options)).collect::<Result<Vec<_>, _>>()?;
+        if !definition.mimir.source_tenants.is_empty() {
+            exprs.iter_mut().for_each(resolve_workspace_label);
+        }
         let selectors = |expr: &Expr| {
             let plan = Plan::new(expr, QueryParams::instant(0));
             plan.map_or_else(|_| vec![Vec::new()], |plan| plan.fragments().iter().map(|select| select.matchers.clone()).collect())
@@ -173,6 +181,11 @@ impl Group {
     pub fn interval_ms(&self, settings: &Settings, config: &Config) -> i64 {
         interval_ms(&self.definition, settings, config)
     }
+}
+
+/// Lets an expression that reads `source_tenants` use the label by which queries tell workspaces apart.
+pub fn resolve_workspace_label(expr: &mut Expr) {
+    expr.rename_label(WORKSPACE_LABEL, TENANT_LABEL);
 }
 
 /// Returns the interval at which a group is evaluated.

@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 /// The label that tells the workspaces of a request apart. No sample is taken that has it.
 pub const WORKSPACE_LABEL: &str = "__workspace__";
+/// The label that tells the sources of a rule group apart. It is Mimir's, and unlike [`WORKSPACE_LABEL`] it can be stored.
+pub const TENANT_LABEL: &str = "__tenant_id__";
 
 /// Whether no stored series may have a label of this name, because it would say whose series it is.
 #[inline]

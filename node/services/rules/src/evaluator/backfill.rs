@@ -1,5 +1,9 @@
 //! Evaluates the recording rules of a group at its past slots, and imports the results.
 
+mod replace;
+
+pub use replace::{ReplaceError, Replacement};
+
 use super::queries::{Failure, Querier};
 use super::slots::Schedule;
 use crate::RulesHandle;

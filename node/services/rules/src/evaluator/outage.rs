@@ -15,7 +15,7 @@ mod backlog;
 mod catalog;
 mod cursors;
 mod gate;
-mod inputs;
+pub(super) mod inputs;
 pub(crate) mod monitor;
 mod needs;
 mod plan;

@@ -220,7 +220,12 @@ impl<'a> Querier<'a> {
     /// Evaluates the argument of the template function `query`.
     pub(super) async fn run_text(&self, text: &str, last_duration: Duration) -> Queried {
         match self.node.querier.parse(text).await {
-            Ok(expr) => self.run(&text.into(), &expr, last_duration).await,
+            Ok(mut expr) => {
+                if !self.scope.sources.is_empty() {
+                    rule_definitions::definition::resolve_workspace_label(&mut expr);
+                }
+                self.run(&text.into(), &expr, last_duration).await
+            }
             Err(error) => Queried { samples: Err(error.into()), samples_read: 0, duration: Duration::ZERO },
         }
     }

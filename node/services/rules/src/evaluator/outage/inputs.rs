@@ -11,11 +11,11 @@ const EMPTY_SAMPLES_MAX: u64 = 100_000;
 
 /// The times after `start_ms` and up to `end_ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct InputWindow {
-    pub(super) start_ms: Timestamp,
-    pub(super) end_ms: Timestamp,
+pub(crate) struct InputWindow {
+    pub(crate) start_ms: Timestamp,
+    pub(crate) end_ms: Timestamp,
     /// False if only the newest sample counts.
-    pub(super) is_range: bool,
+    pub(crate) is_range: bool,
 }
 
 impl InputWindow {
@@ -26,14 +26,14 @@ impl InputWindow {
 
 /// One selector of a rule.
 #[derive(Debug)]
-pub(super) struct RuleInput {
-    pub(super) matchers: Vec<Matcher>,
+pub(crate) struct RuleInput {
+    pub(crate) matchers: Vec<Matcher>,
     /// For the evaluation time 0.
-    pub(super) window: InputWindow,
+    pub(crate) window: InputWindow,
 }
 
 /// Returns the selectors of an expression, without those that read only the future or a fixed time.
-pub(super) fn inputs_of(expr: &Expr, lookback_ms: i64) -> Vec<RuleInput> {
+pub(crate) fn inputs_of(expr: &Expr, lookback_ms: i64) -> Vec<RuleInput> {
     let mut inputs = Vec::new();
     // A chain of operators can be too long for recursion.
     let mut pending = vec![expr];
