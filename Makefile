@@ -37,7 +37,7 @@ BENCH_FLAGS ?= --instances 20 --hours 2
 COMPARE_FLAGS ?= --instances 20 --hours 2
 FUZZ_SECONDS ?= 120
 
-.PHONY: help run demo test test-gate test-deep test-all test-conformance test-promql build tools install lint lint-quick lint-clippy fmt dist image tsload bench compare live bench-scrape bench-forward fuzz test-deploy
+.PHONY: help run demo test test-gate test-deep test-all test-conformance test-promql build tools install lint lint-quick lint-clippy fmt dist image tsload bench compare live bench-scrape bench-interfaces bench-forward fuzz test-deploy
 
 help: ## Show what can be made
 	@grep -E '^[a-z-]+:.*## ' $(firstword $(MAKEFILE_LIST)) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -150,6 +150,10 @@ compare: build tsload ## Compare with Prometheus and VictoriaMetrics; COMPARE_FL
 bench-scrape: build ## Compare the cost of scraping with Prometheus and VictoriaMetrics; SCRAPE_FLAGS= changes the workload
 	scripts/unpack-debian "$(PEERS)" prometheus:prometheus victoria-metrics:victoria-metrics
 	PATH="$(RELEASE):$(PEERS):$$PATH" bench/scrape.py $(SCRAPE_FLAGS)
+
+bench-interfaces: build ## Compare the cost of every route and tool with Prometheus and VictoriaMetrics; INTERFACES_FLAGS= selects rows
+	scripts/unpack-debian "$(PEERS)" prometheus:prometheus promtool:promtool $(addprefix victoria-metrics:,victoria-metrics vmctl vmbackup vmrestore)
+	PATH="$(RELEASE):$(PEERS):$$PATH" bench/interfaces.py $(INTERFACES_FLAGS)
 
 live: build ## Compare the cost in steady state, with a real Prometheus as the sender; LIVE_FLAGS= changes the workload
 	scripts/unpack-debian "$(PEERS)" prometheus:prometheus victoria-metrics:victoria-metrics

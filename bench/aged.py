@@ -33,7 +33,6 @@ NAMESPACES = 20
 IDLE_S = 15
 IDLE_CPU_SHARE = 0.02
 IDLE_TIMEOUT_S = 1800
-# The kernel reports CPU time in hundredths of a second.
 MEASURED_CPU_S = 0.4
 RETRY_S = 60
 RETENTION_DAYS = 7

@@ -125,6 +125,14 @@ def stat_fields(pid: int) -> list[str]:
     return read_proc(pid, "stat").rpartition(")")[2].split()
 
 
+def cpu_seconds(pid: int) -> float:
+    """Reads the CPU clock of a process, whose ID Linux derives from the PID. A process that has exited counts as 0."""
+    try:
+        return time.clock_gettime(~pid << 3 | 2)
+    except OSError:
+        return 0
+
+
 class Process:
     """A background process in its own session. Its output is appended to `log`, and `options` go to Popen."""
 
@@ -224,7 +232,7 @@ class Server:
 
     def cpu_seconds(self) -> float:
         """Returns the user and system time so far."""
-        return sum(int(ticks) for pid in self.pids() for ticks in stat_fields(pid)[11:13]) / os.sysconf("SC_CLK_TCK")
+        return sum(map(cpu_seconds, self.pids()))
 
     def written_bytes(self) -> int:
         """Returns the bytes written to disks so far."""

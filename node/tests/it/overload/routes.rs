@@ -25,7 +25,7 @@ const BOUNDED: &str = "BuildInfo Features ActiveQueries CancelQuery DeleteSeries
     ListGrants EndRuleGrant EndScraperGrant GetDestinations DeleteDestinations ShowForwardingStatus PauseDestination ResumeDestination Sts
     BeginSession EndSession DescribeSingleSignOn CompleteSingleSignOn Status Receivers GetSilence DeleteSilence Explain GetConfiguration
     DeleteConfiguration AuditRecords ShowLimits ShowCeilings WorkspaceHealth ShowUsage Config Flags RuntimeInfo WalReplay RelabelSteps
-    ScrapePools OpenApi Alertmanagers DeleteGroups Backfill GetSettings Get List Create Verify Forget Restore Jobs Cancel Resume ResumeRules
+    ScrapePools OpenApi Alertmanagers DeleteGroups Backfill PlanBackfill GetSettings Get List Create Verify Forget Restore Jobs Cancel Resume ResumeRules
     AcceptGaps ShowColdTier VerifyColdDays RewriteColdDays DeriveObjectKeys ResumeColdRemoval ClusterStatus ClusterNodes ClusterShards
     ClusterOperators ClusterWorkspaces ClusterWorkspace ScaleWorkspace CancelScale RotateKey RewrapKey ConfirmTime TakeStopLease WaitToStop
     DrainNode RemoveNode MoveShard LeadShard CancelOperator CpuProfile HeapProfile NodeStatus NodeSettings NodeMetrics ReloadConfiguration
@@ -62,4 +62,24 @@ fn c16_every_route_is_classified_by_what_bounds_its_memory() {
     let unlisted: Vec<_> = served.iter().filter(|name| !listed.contains(&name.as_str())).collect();
     assert!(unlisted.is_empty(), "add {unlisted:?} to a list, and test those that can pass 16 MiB");
     assert_eq!(listed, Vec::from_iter(&served));
+}
+
+#[test]
+fn every_route_and_tool_for_samples_has_a_row_in_the_benchmark() {
+    use auth::Action as A;
+    let of_samples = [A::QueryMetrics, A::GetSeries, A::GetLabels, A::QueryExemplars, A::GetTsdbStatus, A::RemoteWrite, A::ImportSamples];
+    let by_action = api::routes::all().filter(|route| route.action.is_some_and(|action| of_samples.contains(&action))).map(name_of);
+    let by_name = [SERIES, SAMPLES, "DeleteSeries CleanTombstones Backfill PlanBackfill TryIngestRules DryRun Create Restore"];
+    let help = crate::support::run(crate::support::flotilla().args(["tool", "--help"])).unwrap();
+    let commands = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
+    let tools = commands.filter_map(|line| line.strip_prefix("  ")?.split(' ').next().filter(|name| !name.is_empty()));
+    let mut needed: BTreeSet<String> =
+        by_name.into_iter().flat_map(str::split_whitespace).chain(tools).map(str::to_owned).chain(by_action).collect();
+    let without_samples = "Status ListCostDashboards GetKeepList GetDashboard ListDashboards GetPage ListPages GetDestinations
+        ShowForwardingStatus check-config check-rules test-rules help";
+    needed.retain(|name| !without_samples.split_whitespace().any(|other| other == name));
+
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../bench/interfaces.py");
+    let rows = crate::support::run(std::process::Command::new("python3").args(["-B", script, "--list"])).unwrap();
+    assert_eq!(rows.split_whitespace().map(str::to_owned).collect::<BTreeSet<_>>(), needed, "see bench/interfaces_rows.py");
 }
