@@ -26,8 +26,8 @@ from sidebyside import HERE, select_servers
 SERVERS = ("flotilla-1", "flotilla-3", "prometheus", "victoria-metrics")
 FLAGS: dict[Kind, list[str]] = {
     "flotilla": ["--web.enable-admin-api=true", "--backup.url=file://{dir}/backups", "--self-metrics.interval=0"],
-    "prometheus": ["--web.enable-admin-api", "--web.enable-otlp-receiver", "--enable-feature=exemplar-storage"],
-    "victoria-metrics": ["-search.disableCache"],
+    "prometheus": ["--web.enable-admin-api", "--enable-feature=exemplar-storage"],
+    "victoria-metrics": ["-search.disableCache", "-search.maxSeries=1000000"],
 }
 # A call is repeated until it has taken this much CPU time, or has run so often.
 MEASURED_CPU_S = 0.3

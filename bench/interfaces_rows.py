@@ -20,6 +20,8 @@ from launcher import BenchmarkError, Server
 Kind = Literal["prometheus", "victoria-metrics", "flotilla"]
 T = TypeVar("T")
 PROTOBUF = {"Content-Type": "application/x-protobuf"}
+# Debian builds Prometheus without its OTLP receiver.
+OTLP_PATHS = {"flotilla": "/api/v1/otlp/v1/metrics", "victoria-metrics": "/opentelemetry/v1/metrics"}
 RULES = "groups: [{name: g, interval: 1m, rules: [{record: NAME, expr: 'sum by (deployment) (rate(game_0[5m]))'}]}]"
 
 
@@ -31,7 +33,7 @@ class Client:
         self.address = urllib.parse.urlsplit(server.spec["api"]).netloc
         self.url = f"http://{self.address}"
         self.connection = http.client.HTTPConnection(self.address, timeout=600)
-        self.numbers = itertools.count()
+        self.numbers, self.deletes = itertools.count(), itertools.count()
         self.is_large = False
 
     def size(self, small: T, large: T) -> T:
@@ -119,7 +121,7 @@ def cardinality(c: Client, route: str) -> None:
 
 
 def otlp_http(c: Client) -> None:
-    c.send("POST", "/api/v1/otlp/v1/metrics", data.otlp_export(c.size(0, 10)), PROTOBUF)
+    c.send("POST", OTLP_PATHS[c.kind], data.otlp_export(c.size(0, 10)), PROTOBUF)
 
 
 def otlp_grpc(c: Client) -> None:
@@ -129,7 +131,7 @@ def otlp_grpc(c: Client) -> None:
         headers = ["--http2-prior-knowledge", "-HContent-Type: application/grpc", "-Hgrpc-encoding: gzip"]
         path, body = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export", b"\x01" + len(body).to_bytes(4) + body
     else:
-        headers, path = ["-HContent-Type: application/x-protobuf", "-HContent-Encoding: gzip"], "/api/v1/otlp/v1/metrics"
+        headers, path = ["-HContent-Type: application/x-protobuf", "-HContent-Encoding: gzip"], OTLP_PATHS[c.kind]
     c.run("curl", "--fail", "--noproxy", "*", *headers, "--data-binary", "@-", c.url + path, stdin=body)
 
 
@@ -147,7 +149,8 @@ def export(c: Client, form: str, output: Path) -> None:
 def import_blocks(c: Client) -> None:
     blocks, copy = c.server.directory.parent / c.size("small-blocks", "large-blocks"), next(c.numbers)
     if c.kind == "victoria-metrics":
-        c.run("vmctl", "prometheus", "-s", "--disable-progress-bar", f"--prom-snapshot={blocks}", f"--vm-addr={c.url}", f"--vm-extra-label=copy={copy}")
+        flags = [f"--prom-snapshot={blocks}", f"--vm-addr={c.url}", f"--vm-extra-label=copy={copy}"]
+        c.run("vmctl", "prometheus", "-s", "--disable-progress-bar", *flags)
         c.send("GET", "/internal/force_flush")
         return
     if not blocks.exists():
@@ -176,7 +179,7 @@ def backup(c: Client) -> None:
     if c.kind == "flotilla":
         c.ctl("backup", "create", "--workspace=default", "--wait")
         c.ctl("backup", "restore", "--workspace=default", f"--as=restored-{next(c.numbers)}", "--wait")
-        backup_id = json.loads(c.send("GET", "/cluster/backups"))["data"]["backups"][-1]["id"]
+        backup_id = json.loads(c.send("GET", "/cluster/backups"))["data"][-1]["id"]
         c.ctl("backup", "forget", backup_id, "--wait")
     else:
         store = f"fs://{c.fresh('backups')}"
@@ -185,7 +188,7 @@ def backup(c: Client) -> None:
 
 
 def delete(c: Client) -> None:
-    number = next(c.numbers)
+    number = next(c.deletes)
     selector = c.size(f'{{pod="game-{1000 + number}"}}', f'game_{1 + number // 25 % 7}{{deployment="d{number % 25}"}}')
     c.send("POST", f"/api/v1/admin/tsdb/delete_series?{urllib.parse.urlencode({'match[]': selector})}")
 
@@ -221,7 +224,8 @@ ROWS = [
     Row("Label values of 5 minutes", "LabelValues", lambda c: c.get(f"label/{c.size('deployment', 'pod')}/values", None, **c.last(300))),
     Row("Label values of all time", "LabelValues", lambda c: c.get(f"label/{c.size('deployment', 'pod')}/values")),
     Row("`query_exemplars`", "QueryExemplars", lambda c: c.get("query_exemplars", None, query=c.size(POD, "game_0"), **c.last(6 * HOUR_S))),
-    Row("`status/tsdb`", "TsdbStatus", lambda c: c.get("status/tsdb", limit=c.size(10, 10_000))),
+    # Prometheus would answer a call with the same limit from a cache, for 30 s.
+    Row("`status/tsdb`", "TsdbStatus", lambda c: c.get("status/tsdb", limit=c.size(10, 10_000) - next(c.numbers) % 2)),
     Row("Cardinality of names", "LabelNamesCardinality", lambda c: cardinality(c, "label_names"), VM),
     Row("Cardinality of values", "LabelValuesCardinality", lambda c: cardinality(c, "label_values"), VM),
     Row("Active series", "ActiveSeries", lambda c: cardinality(c, "active_series"), VM),
@@ -236,14 +240,14 @@ ROWS = [
     Row("`tool export`, JSON lines", "export", lambda c: export(c, "json-lines", c.fresh("out")), VM, is_tool=True),
     Row("`tool export`, OpenMetrics", "export", lambda c: export(c, "openmetrics", c.fresh("out")), VM, is_tool=True),
     Row("`tool compare`", "compare", lambda c: c.run("flotilla", "tool", "compare", c.url, c.url), None, has_small_input=False, is_tool=True),
-    Row("Backup and restore", "Create Restore", backup, VM, has_small_input=False, is_tool=True),
     Row("`ctl rules backfill`", "Backfill", backfill, is_tool=True),
     Row("The same with `--replace`", "PlanBackfill", lambda c: backfill(c, "--replace"), is_tool=True),
     Row("`tool import`", "import Chunks", import_blocks, VM, is_tool=True),
     Row("Import of JSON lines", "Lines", import_lines, VM),
     Row("Remote write", "RemoteWrite", lambda c: c.send("POST", "/api/v1/write", data.remote_write(c.size(10, 2000)), WRITE_HEADERS)),
-    Row("OTLP over HTTP", "Http", otlp_http),
-    Row("OTLP over gRPC", "Grpc", otlp_grpc),
+    Row("OTLP over HTTP", "Http", otlp_http, VM),
+    Row("OTLP over gRPC", "Grpc", otlp_grpc, VM),
     Row("`delete_series`", "DeleteSeries", delete),
     Row("The same and `clean_tombstones`", "CleanTombstones", delete_and_clean, has_small_input=False),
+    Row("Backup and restore", "Create Restore", backup, VM, has_small_input=False, is_tool=True),
 ]

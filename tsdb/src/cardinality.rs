@@ -214,7 +214,8 @@ impl<K: Ord> Largest<K> {
     }
 
     fn finish(self, text: impl Fn(K) -> String) -> Vec<Count> {
-        let sorted = self.heap.into_sorted_vec();
+        let mut sorted = self.heap.into_vec();
+        sorted.sort_unstable();
         sorted.into_iter().map(|Reverse((count, Reverse(key)))| Count { name: text(key), count }).collect()
     }
 }

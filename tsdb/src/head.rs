@@ -277,10 +277,7 @@ impl Head {
 
     /// Whether a series is in the head and may have a sample after `after_ms`. Does not touch its line.
     pub(crate) fn continues_after(&self, sid: u32, after_ms: Timestamp) -> bool {
-        let Some(slot) = self.slot_of_sid(sid) else { return false };
-        let has_ended = self.recent.has_ended(slot, after_ms);
-        debug_assert!(!has_ended || self.line(slot).and_then(Line::latest_ms) <= Some(after_ms), "series {sid} goes on after {after_ms}");
-        !has_ended
+        self.slot_of_sid(sid).is_some_and(|slot| !self.recent.has_ended(slot, after_ms))
     }
 
     /// Returns the series of which only parts can tell whether they have a sample in (`after_ms`, `to_ms`].

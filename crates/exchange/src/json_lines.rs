@@ -8,7 +8,6 @@
 //! Unquoted ones are not JSON, but `vmctl` writes them. Use [`crate::lines::LineSplitter`] to read a stream.
 
 use std::borrow::Cow;
-use std::io::Write;
 
 use model::number::write_float;
 use model::sample::{NORMAL_NAN_BITS, is_stale, stale_nan};
@@ -259,7 +258,7 @@ pub fn write_line(out: &mut Vec<u8>, labels: &Labels, samples: &[Sample]) {
     out.extend_from_slice(b"],\"timestamps\":[");
     for (index, sample) in samples.iter().enumerate() {
         out.extend((index > 0).then_some(b','));
-        let _ = write!(out, "{}", sample.timestamp_ms);
+        out.extend_from_slice(itoa::Buffer::new().format(sample.timestamp_ms).as_bytes());
     }
     out.extend_from_slice(b"]}\n");
 }

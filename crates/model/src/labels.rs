@@ -86,6 +86,18 @@ impl Labels {
         Self::from_sorted(self.iter().filter(|(name, _)| keep(name)))
     }
 
+    /// Returns bytes that sort as the label sets do. Many sets are sorted in half the time by these.
+    #[must_use]
+    pub fn sort_key(&self) -> Vec<u8> {
+        let mut key = Vec::with_capacity(self.text.len() + self.ends.len());
+        for index in 0..self.ends.len() {
+            // UTF-8 has no byte 255, so this leaves zero free to end a piece.
+            key.extend(self.piece(index).bytes().map(|byte| byte.wrapping_add(1)));
+            key.push(0);
+        }
+        key
+    }
+
     /// Bytes this set holds, for memory accounting.
     #[must_use]
     pub fn heap_bytes(&self) -> usize {
@@ -342,13 +354,17 @@ mod tests {
 
     #[test]
     fn order_is_that_of_the_pairs_wherever_the_texts_and_their_ends_differ() {
-        let texts = ["a", "aa", "ab", "aaaaaaaa", "aaaaaaaaa", "aaaaaaaaé", "aaaaaaaaè"];
+        let texts = ["a", "a\0", "aa", "ab", "aaaaaaaa", "aaaaaaaaa", "aaaaaaaaé", "aaaaaaaaè"];
         let pairs: Vec<(&str, &str)> = texts.iter().flat_map(|name| texts.map(|value| (*name, value))).collect();
         let two = pairs.iter().flat_map(|first| pairs.iter().step_by(5).map(|second| Labels::from_pairs([*first, *second])));
         let all: Vec<Labels> = two.chain(pairs.iter().map(|pair| Labels::from_pairs([*pair]))).chain([Labels::empty()]).collect();
         for a in &all {
             all.iter().for_each(|b| assert_eq!(a.cmp(b), a.iter().cmp(b.iter()), "{a} and {b}"));
         }
+        let (mut sorted, mut by_key) = (all.clone(), all);
+        sorted.sort();
+        by_key.sort_by_cached_key(Labels::sort_key);
+        assert_eq!(by_key, sorted);
     }
 
     #[test]

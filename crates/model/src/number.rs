@@ -8,9 +8,11 @@ use std::ops::RangeInclusive;
 pub fn write_float(out: &mut Vec<u8>, value: f64) {
     // Most values are in this range, in which the formatter uses no exponent.
     if (1e-4..1e15).contains(&value.abs()) {
-        let mut buffer = zmij::Buffer::new();
-        let text = buffer.format_finite(value).as_bytes();
-        return out.extend_from_slice(text.strip_suffix(b".0").unwrap_or(text));
+        let whole = value as i64;
+        return match whole as f64 == value {
+            true => out.extend_from_slice(itoa::Buffer::new().format(whole).as_bytes()),
+            false => out.extend_from_slice(zmij::Buffer::new().format_finite(value).as_bytes()),
+        };
     }
     write_within(out, value, -6..=20);
 }

@@ -8,12 +8,14 @@ use crate::error::{Corruption, StoreError};
 use crate::head::{Head, Series};
 use crate::metrics;
 use crate::rows::RowError;
+use crate::select::{Source, select};
 use crate::state::{KeptSeries, Replicated, STEP_MS_MAX};
 use crate::store::{SliceCache, StoreView};
 use crate::verdict::{ApplyResponse, PartVerdict, Refusal};
 use bytes::Bytes;
 use model::planted::{self, Bug};
-use model::{Labels, LogPoint, Timestamp};
+use model::{Labels, LogPoint, Matcher, Timestamp};
+use roaring::RoaringBitmap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -424,6 +426,15 @@ impl Shard {
     /// The labels of a series in the head.
     pub(crate) fn labels_in_head(&self, head: &Head, slot: u32) -> Labels {
         head.series(slot).map_or_else(Labels::empty, |series| self.labels_of_series(series))
+    }
+
+    /// Returns the series in the head that satisfy none of `sets`.
+    pub(crate) fn unselected_in_head(&self, sets: &[Vec<Matcher>]) -> RoaringBitmap {
+        let index = self.index.read();
+        sets.iter().fold(index.all().clone(), |rest, matchers| {
+            let Ok(selected) = select(&*index, matchers);
+            rest - selected
+        })
     }
 
     /// The labels of a series that is in the head.

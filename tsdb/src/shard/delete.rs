@@ -63,7 +63,7 @@ impl Shard {
             state.exemplars.iter().filter(|exemplar| is_in_range(exemplar)).map(|exemplar| exemplar.sid).collect();
         let mut selected = RoaringBitmap::new();
         let mut evicted = Vec::new();
-        for sid in &candidates {
+        for sid in candidates - self.unselected_in_head(&delete.matcher_sets) {
             let head = self.head.read();
             match head.slot_of_sid(sid) {
                 Some(slot) => selected.extend(is_selected(&self.labels_in_head(&head, slot)).then_some(sid)),

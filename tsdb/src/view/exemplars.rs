@@ -23,8 +23,10 @@ impl ReadView {
         let range = self.kept(range);
         let exemplars = std::sync::Arc::clone(&self.shard.replicated.lock().exemplars);
         let mut by_series: BTreeMap<u32, Vec<Exemplar<'_>>> = BTreeMap::new();
-        let in_range = |e: &&StoredExemplar| e.timestamp_ms > range.after_ms && e.timestamp_ms <= range.to_ms;
-        for StoredExemplar { sid, timestamp_ms, bits, labels } in exemplars.iter().filter(in_range) {
+        let unselected = self.shard.unselected_in_head(matcher_sets);
+        let is_wanted =
+            |e: &&StoredExemplar| e.timestamp_ms > range.after_ms && e.timestamp_ms <= range.to_ms && !unselected.contains(e.sid);
+        for StoredExemplar { sid, timestamp_ms, bits, labels } in exemplars.iter().filter(is_wanted) {
             let exemplar = Exemplar { timestamp_ms: *timestamp_ms, value: f64::from_bits(*bits), labels };
             by_series.entry(*sid).or_default().push(exemplar);
         }

@@ -36,7 +36,7 @@ impl ReadView {
     ) -> Result<Vec<Labels>, ReadError> {
         let mut search = Search { view: self, range, stored, found: Vec::new(), wanted: limit };
         search.descend(sids, None)?;
-        search.found.sort_unstable();
+        search.found.sort_by_cached_key(Labels::sort_key);
         search.found.truncate(limit);
         Ok(search.found)
     }

@@ -32,14 +32,14 @@ impl ReadView {
             labels => labels.map(&key),
         };
         let (mut runs, mut run, mut bytes) = (Vec::new(), Vec::new(), 0);
-        let sorted = |run: &mut Vec<(Labels, u32)>| {
+        let sorted = |run: &mut Vec<(Vec<u8>, u32)>| {
             run.sort_unstable();
             run.drain(..).map(|(_, sid)| sid).collect::<Vec<u32>>()
         };
         for sid in in_head | &stored {
             let Some(labels) = key_of(sid)? else { return Ok(None) };
             bytes += labels.heap_bytes() + size_of::<(Labels, u32)>();
-            run.push((labels, sid));
+            run.push((labels.sort_key(), sid));
             if bytes >= run_bytes {
                 runs.push(sorted(&mut run).into_iter());
                 bytes = 0;

@@ -1,7 +1,5 @@
 //! Writes lines of both text formats. Names that are not plain identifiers are quoted, as Prometheus 3 does.
 
-use std::io::Write;
-
 use model::labels::{METRIC_NAME, is_plain_label_name, is_plain_metric_name};
 use model::number::{DisplayGeneral, write_float};
 use model::{Labels, Sample};
@@ -49,14 +47,18 @@ pub fn write_series<'a>(out: &mut Vec<u8>, name: &str, labels: impl IntoIterator
 pub fn write_value(out: &mut Vec<u8>, format: Format, sample: Sample) {
     out.push(b' ');
     write_float(out, sample.value);
-    let sign = if sample.timestamp_ms < 0 { "-" } else { "" };
+    out.extend_from_slice(if sample.timestamp_ms < 0 { b" -" } else { b" " });
     let magnitude = sample.timestamp_ms.unsigned_abs();
-    // Writing to a `Vec` cannot fail.
-    let _ = match (format, magnitude % 1000) {
-        (Format::Prometheus, _) => writeln!(out, " {sign}{magnitude}"),
-        (Format::OpenMetrics, 0) => writeln!(out, " {sign}{}", magnitude / 1000),
-        (Format::OpenMetrics, milliseconds) => writeln!(out, " {sign}{}.{milliseconds:03}", magnitude / 1000),
+    let (whole, fraction) = match format {
+        Format::Prometheus => (magnitude, 0),
+        Format::OpenMetrics => (magnitude / 1000, magnitude % 1000),
     };
+    out.extend_from_slice(itoa::Buffer::new().format(whole).as_bytes());
+    if fraction > 0 {
+        out.push(b'.');
+        out.extend([100, 10, 1].map(|unit| b'0' + (fraction / unit % 10) as u8));
+    }
+    out.push(b'\n');
 }
 
 /// Formats the value of `le` or `quantile` as Prometheus 3 stores it: `1` becomes `1.0`.

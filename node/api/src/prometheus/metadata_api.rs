@@ -58,8 +58,11 @@ async fn read_labels(node: &ApiHandle, workspaces: &Federation, params: &Params,
     let limit = params.limit("limit")?;
     let found = read(node, workspaces, params, ReadKind::LabelNames, limit, memory).await?;
     let mut names = texts_of(found);
-    if workspaces.only().is_none() && !names.is_empty() {
-        names.insert(WORKSPACE_LABEL.to_owned());
+    if workspaces.only().is_none()
+        && !names.is_empty()
+        && let Err(at) = names.binary_search_by(|name| name.as_str().cmp(WORKSPACE_LABEL))
+    {
+        names.insert(at, WORKSPACE_LABEL.to_owned());
     }
     Ok(texts(&names, limit, &gaps(workspaces, params)))
 }
@@ -88,15 +91,15 @@ async fn read_label_values(
         // Those that have any such series.
         let found = read(node, workspaces, params, ReadKind::Series, Some(1), memory).await?;
         let has_any = |parts: &[Found]| parts.iter().any(|part| matches!(part, Found::Series(series) if !series.is_empty()));
-        let ids = found.iter().filter(|(_, parts)| has_any(parts)).map(|(member, _)| member.id().to_owned()).collect();
-        return Ok(texts(&ids, limit, &gaps(workspaces, params)));
+        let ids: BTreeSet<String> = found.iter().filter(|(_, parts)| has_any(parts)).map(|(member, _)| member.id().to_owned()).collect();
+        return Ok(texts(&Vec::from_iter(ids), limit, &gaps(workspaces, params)));
     }
     let found = read(node, workspaces, params, ReadKind::LabelValues { label }, limit, memory).await?;
     Ok(texts(&texts_of(found), limit, &gaps(workspaces, params)))
 }
 
 /// Returns all metric names that the workspaces store. The read is not recorded as a use of them.
-pub(super) async fn metric_names(node: &ApiHandle, workspaces: &Federation, memory: Claim) -> Result<BTreeSet<String>, ApiError> {
+pub(super) async fn metric_names(node: &ApiHandle, workspaces: &Federation, memory: Claim) -> Result<Vec<String>, ApiError> {
     let kind = ReadKind::LabelValues { label: model::labels::METRIC_NAME.to_owned() };
     Ok(texts_of(read(node, workspaces, &Params::default(), kind, None, memory).await?))
 }
@@ -104,10 +107,14 @@ pub(super) async fn metric_names(node: &ApiHandle, workspaces: &Federation, memo
 /// What was found in each workspace.
 type Parts<'a> = Vec<(&'a Member, Vec<Found>)>;
 
-fn texts_of(found: Parts<'_>) -> BTreeSet<String> {
-    let texts = |part| if let Found::Texts(texts) = part { texts } else { BTreeSet::new() };
-    let mut sets: Vec<BTreeSet<String>> = found.into_iter().flat_map(|(_, parts)| parts).map(texts).collect();
-    if sets.len() == 1 { sets.swap_remove(0) } else { sets.into_iter().flatten().collect() }
+/// Returns the texts of all parts, sorted and distinct.
+fn texts_of(found: Parts<'_>) -> Vec<String> {
+    let texts = |part| if let Found::Texts(texts) = part { texts } else { Vec::new() };
+    let mut all: Vec<String> = found.into_iter().flat_map(|(_, parts)| parts).flat_map(texts).collect();
+    // The stable sort only has to merge the sorted parts.
+    all.sort();
+    all.dedup();
+    all
 }
 
 /// The warnings for stale reads, and for gaps in the requested time range.
@@ -115,7 +122,7 @@ fn gaps(workspaces: &Federation, params: &Params) -> Vec<String> {
     workspaces.with_stale_warning(Gaps::find(workspaces, params.interval().ok()).warnings())
 }
 
-fn texts(found: &BTreeSet<String>, limit: Option<usize>, gaps: &[String]) -> Response {
+fn texts(found: &[String], limit: Option<usize>, gaps: &[String]) -> Response {
     let (shown, mut warnings) = cut(found.iter().map(String::as_str).collect(), limit);
     warnings.extend_from_slice(gaps);
     marked(respond::json(strings_body(&shown, Annotations { warnings: &warnings, infos: &[] })), gaps)

@@ -12,7 +12,6 @@ use cost::usage::Usage;
 use model::regex::{RegexError, Search, check_length};
 use query::federation::Federation;
 use serde::Serialize;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const LIMIT_DEFAULT: usize = 1000;
@@ -65,7 +64,7 @@ fn invalid_pattern(error: RegexError) -> ApiError {
     ApiError::invalid_parameter("match_pattern", error)
 }
 
-fn render(usage: &Usage, names: &BTreeSet<String>, filter: &Filter) -> Result<Vec<u8>, ApiError> {
+fn render(usage: &Usage, names: &[String], filter: &Filter) -> Result<Vec<u8>, ApiError> {
     let pattern = Search::new(&filter.pattern).map_err(invalid_pattern)?;
     let records = names.iter().filter(|name| usage.observed_since_ms.is_some() && pattern.is_match(name)).map(|name| {
         let (count, last_ms) = usage.requests(name);

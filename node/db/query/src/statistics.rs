@@ -99,7 +99,7 @@ impl Statistics for StatisticsReader {
         Box::pin(async move {
             let spec = ReadSpec::new(ReadKind::LabelValues { label: METRIC_NAME.to_owned() }, *range.start(), *range.end());
             let found = self.scatter(ReadSpec { matcher_sets, ..spec }).await?;
-            Ok(found.into_iter().flat_map(|found| if let Found::Texts(texts) = found { texts } else { BTreeSet::new() }).collect())
+            Ok(found.into_iter().flat_map(|found| if let Found::Texts(texts) = found { texts } else { Vec::new() }).collect())
         })
     }
 

@@ -94,6 +94,16 @@ impl Trust {
     }
 }
 
+/// Returns the TLS settings for plain HTTP. They trust no certificate, which saves reading those of the system.
+///
+/// # Errors
+/// The TLS provider cannot be set up.
+pub fn without_trust() -> Result<ClientConfig, ClientError> {
+    let tls = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+    let tls = tls.map_err(|error| ClientError::Certificates(error.to_string()))?;
+    Ok(tls.with_root_certificates(RootCertStore::empty()).with_no_client_auth())
+}
+
 /// Returns a warning if the system has no CA certificates, as in a minimal container image. Reads files.
 #[must_use]
 pub fn system_trust_warning() -> Option<String> {

@@ -83,7 +83,8 @@ impl Server {
         if *credentials != Credentials::None {
             headers.insert(AUTHORIZATION, credentials.header().ok_or(TransferError::Credentials)?);
         }
-        let http = base::client::builder(trust.config()?)
+        let tls = if base.scheme() == "http" && *trust == Trust::default() { base::client::without_trust() } else { trust.config() };
+        let http = base::client::builder(tls?)
             .user_agent(concat!("flotilla/", env!("CARGO_PKG_VERSION")))
             .default_headers(headers)
             .connect_timeout(CONNECT_TIMEOUT)

@@ -21,7 +21,6 @@ use model::{Matcher, StoreId};
 use promql::source::{HistogramSample, RawSeries};
 use raft::BarrierError;
 use std::cell::OnceCell;
-use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -160,15 +159,15 @@ fn read(local: &LocalShard, view: &ReadView, spec: &ReadSpec, cancelled: &Atomic
     let found = match &spec.kind {
         ReadKind::Samples { samples_max } => return samples(view, suspicion, sets, spec, *samples_max, cancelled),
         ReadKind::Series => {
-            let found = each(sets, cancelled, |set| view.series(set, inclusive(spec), spec.limit.unwrap_or(usize::MAX)));
-            found.map(|f| Found::Series(if sets.len() == 1 { f } else { f.into_iter().collect::<BTreeSet<_>>().into_iter().collect() }))
+            union(sets, cancelled, |set| view.series(set, inclusive(spec), spec.limit.unwrap_or(usize::MAX))).map(Found::Series)
         }
         ReadKind::SeriesSample => {
             let found = view.series_sample(sets, inclusive(spec), spec.limit.unwrap_or(usize::MAX));
             found.map(|(series, of)| Found::SeriesSample { series, of })
         }
-        ReadKind::LabelNames => each(sets, cancelled, |set| view.label_names(set, inclusive(spec), spec.limit.unwrap_or(0)))
-            .map(|f| Found::Texts(f.into_iter().collect())),
+        ReadKind::LabelNames => {
+            union(sets, cancelled, |set| view.label_names(set, inclusive(spec), spec.limit.unwrap_or(0))).map(Found::Texts)
+        }
         ReadKind::LabelValues { label } => return label_values(view, suspicion, sets, spec, label, cancelled),
         ReadKind::Exemplars => exemplars(view, sets, spec).map(Found::Exemplars),
         ReadKind::Metadata { family } => {
@@ -215,12 +214,12 @@ fn label_values(
     let refusal = OnceCell::new();
     let charge = |bytes| refusal.get().is_none() && spec.hold(COPIES * bytes).map_err(|error| refusal.set(error)).is_ok();
     let limit = spec.limit.unwrap_or(usize::MAX);
-    let values = each(sets, cancelled, |set| view.charged_label_values(label, set, inclusive(spec), limit, &charge));
+    let values = union(sets, cancelled, |set| view.charged_label_values(label, set, inclusive(spec), limit, &charge));
     let values = values.map_err(|error| storage_error(suspicion, &error))?;
     match refusal.into_inner() {
         Some(error) => Err(error),
         None if cancelled.load(Ordering::Relaxed) => Err(ReadError::Cancelled),
-        None => Ok(Found::Texts(values.into_iter().collect())),
+        None => Ok(Found::Texts(values)),
     }
 }
 
@@ -239,7 +238,8 @@ fn inclusive(spec: &ReadSpec) -> TimeRange {
     TimeRange { after_ms: spec.start_ms.saturating_sub(1), to_ms: spec.end_ms }
 }
 
-fn each<T>(
+/// Merges the sorted lists that `one` returns for each set.
+fn union<T: Ord>(
     sets: &[Vec<Matcher>],
     cancelled: &AtomicBool,
     mut one: impl FnMut(&[Matcher]) -> Result<Vec<T>, StorageError>,
@@ -250,6 +250,10 @@ fn each<T>(
             break;
         }
         found.extend(one(set)?);
+    }
+    if sets.len() > 1 {
+        found.sort();
+        found.dedup();
     }
     Ok(found)
 }

@@ -313,7 +313,7 @@ fn gather(kind: &ReadKind, frames: &[bytes::Bytes]) -> Result<Found, tsdb::rows:
         ReadKind::SeriesSample => return series_sample(&frames.concat()),
         ReadKind::Samples { .. } => Found::Samples(Vec::new()),
         ReadKind::Series => Found::Series(Vec::new()),
-        ReadKind::LabelNames | ReadKind::LabelValues { .. } => Found::Texts(BTreeSet::new()),
+        ReadKind::LabelNames | ReadKind::LabelValues { .. } => Found::Texts(Vec::new()),
         ReadKind::Exemplars => Found::Exemplars(Vec::new()),
         ReadKind::Metadata { .. } => Found::Metadata(Vec::new()),
     };
@@ -326,9 +326,7 @@ fn gather(kind: &ReadKind, frames: &[bytes::Bytes]) -> Result<Found, tsdb::rows:
                 Found::Changes(_) | Found::Cardinality(_) | Found::SeriesSample { .. } => unreachable!("they were read above"),
                 Found::Exemplars(series) => series.push(reader.exemplars()?),
                 Found::Metadata(families) => families.push(reader.family()?),
-                Found::Texts(texts) => {
-                    texts.insert(reader.text()?.to_owned());
-                }
+                Found::Texts(texts) => texts.push(reader.text()?.to_owned()),
             }
         }
     }

@@ -1,13 +1,12 @@
 //! Clients for the services that the operator configures: object stores, key providers, STS and OpenID Connect issuers.
 
-use super::{ClientError, HttpClient, Trust, builder};
+use super::{ClientError, HttpClient, Trust, builder, without_trust};
 use crate::config::ProxyConfig;
-use crate::tls::provider;
 use axum::http::Response;
 use axum::http::header::CONTENT_TYPE;
 use bytes::Bytes;
 use reqwest::{Proxy, StatusCode};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,9 +41,7 @@ impl ServiceRoute {
     /// # Errors
     /// The TLS provider cannot be set up.
     pub fn plain_client(self, timeout: Duration, answer_bytes_max: usize) -> Result<HttpClient, ClientError> {
-        let tls = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
-        let tls = tls.map_err(|error| ClientError::Certificates(error.to_string()))?;
-        self.build(tls.with_root_certificates(RootCertStore::empty()).with_no_client_auth(), timeout, answer_bytes_max)
+        self.build(without_trust()?, timeout, answer_bytes_max)
     }
 
     fn build(self, tls: ClientConfig, timeout: Duration, answer_bytes_max: usize) -> Result<HttpClient, ClientError> {

@@ -5,7 +5,7 @@ use crate::read::memory::{Claim, setting_hint};
 use crate::read::stale::StaleReads;
 use model::{Labels, Matcher, ShardId};
 use promql::source::RawSeries;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use tsdb::duplicates::Duplicates;
@@ -152,8 +152,8 @@ pub enum Found {
         /// How many there are.
         of: u64,
     },
-    /// Of [`ReadKind::LabelNames`] and [`ReadKind::LabelValues`].
-    Texts(BTreeSet<String>),
+    /// Of [`ReadKind::LabelNames`] and [`ReadKind::LabelValues`], sorted and distinct.
+    Texts(Vec<String>),
     /// Of [`ReadKind::Changes`].
     Changes(ShardChanges),
     /// Of [`ReadKind::Exemplars`].
