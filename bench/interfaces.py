@@ -46,10 +46,6 @@ def kind_of(name: str) -> Kind:
     return next(kind for kind in FLAGS if name.startswith(kind))
 
 
-def sizes(row: Row) -> tuple[bool, ...]:
-    return (False, True) if row.has_small_input else (True,)
-
-
 def await_quiet(server: Server, seconds: float) -> None:
     if not wait_for(lambda: server.is_quiet(seconds, 0.1), QUIET_TIMEOUT_S):
         raise BenchmarkError(f"the server is still busy after {QUIET_TIMEOUT_S} s")
@@ -73,6 +69,13 @@ def cost_ms(client: Client, row: Row) -> float:
             calls += 1
     await_quiet(client.server, 0.1)
     return (used() - before) * 1000 / calls
+
+
+def measure(client: Client, row: Row, name: str, costs: Costs) -> None:
+    for is_large in (False, True) if row.has_small_input else (True,):
+        client.is_large = is_large
+        costs[row.title, is_large, name] = ms = cost_ms(client, row)
+        print(f"{name}: {row.title}, {client.size('small', 'large')}: {ms:.2f} ms", file=sys.stderr)
 
 
 @contextlib.contextmanager
@@ -134,9 +137,8 @@ def main() -> None:
         for name in names:
             if own := [row for row in rows if row is not SCRAPES and kind_of(name) in ("flotilla", row.peer)]:
                 with loaded(name, Path(directory), args.hours) as client:
-                    for row, client.is_large in ((row, is_large) for row in own for is_large in sizes(row)):
-                        costs[row.title, client.is_large, name] = ms = cost_ms(client, row)
-                        print(f"{name}: {row.title}, {client.size('small', 'large')}: {ms:.2f} ms", file=sys.stderr)
+                    for row in own:
+                        measure(client, row, name, costs)
         if SCRAPES in rows:
             measure_scrapes([name for name in names if name != "victoria-metrics"], Path(directory), costs)
     print("| CPU (ms) | Peer | Small: peer | 1 node | 3 nodes | Ratio | Large: peer | 1 node | 3 nodes | Ratio |\n|---|---|" + "--:|" * 8)

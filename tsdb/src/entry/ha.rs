@@ -71,3 +71,25 @@ pub(super) fn read_keep_unmatched(r: &mut Reader<'_>) -> Result<bool, Corruption
         _ => Err(Corruption::new("flag of ha_keep_unmatched")),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::entry::Entry;
+    use proptest::prelude::*;
+
+    #[test]
+    fn a_followed_election_has_golden_bytes() {
+        assert_eq!(follow_election(258, Twin { cluster: "c", replica: "r1" })[..], [2, 40, 2, 1, 0, 0, 0, 0, 0, 0, 1, b'c', 2, b'r', b'1']);
+    }
+
+    proptest! {
+        #[test]
+        fn a_followed_election_survives_its_encoding(at_ms: i64, cluster: String, replica: String) {
+            let written = Twin { cluster: &cluster, replica: &replica };
+            let bytes = follow_election(at_ms, written);
+            let is_same = matches!(Entry::decode(&bytes), Ok(Entry::FollowElection { time_ms, twin }) if (time_ms, twin) == (at_ms, written));
+            prop_assert!(is_same);
+        }
+    }
+}
