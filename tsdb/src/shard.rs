@@ -58,7 +58,7 @@ pub use digest::DigestCheck;
 pub use fence::{FenceState, MapState};
 pub(crate) use forget::IdLimit;
 pub use import::ImportMemory;
-pub use inherit::ElectionSources;
+pub use inherit::{ElectionSources, is_ahead_of_elected};
 pub use integrity::{ScrubPlace, Scrubbed};
 pub use memory::SeriesMemory;
 pub use repair::{DayRepair, RepairSeries};

@@ -151,3 +151,56 @@ async fn c10_all_shards_come_to_follow_one_replica_of_a_pair_whose_other_label_i
     };
     eventually_async("one replica has all targets", is_each_stored_once).await;
 }
+
+/// Returns the labels of the `pod` of a pair, which names the replica in a label that is kept.
+fn of_named<'a>(cluster: &'a str, pod: &'a str, instance: &'a str) -> [(&'a str, &'a str); 5] {
+    [("__name__", "up"), ("__replica__", pod), ("cluster", cluster), ("instance", instance), ("pod", pod)]
+}
+
+#[tokio::test]
+async fn c10_a_named_pair_with_fewer_series_than_shards_counts_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let up = Up::ready(1, &dir, &["--cluster.initial-shards=8", "--self-metrics.interval=0"]);
+    let caller = Caller::new(&up);
+    wait_level(&caller);
+    for cluster in ["a", "b", "c", "d", "e", "f"] {
+        for pod in ["first", "second"] {
+            let all = ["0", "1", "2"].map(|instance| series(&of_named(cluster, pod, instance), &[(now_ms(), 1.0)]));
+            assert!(caller.write(0, "/api/v1/write", all.into()).await.0.is_success());
+        }
+    }
+    let counts = caller.result(0, "count by (pod) (up)", now_ms() + 1).await;
+    assert_eq!((counts.as_array().unwrap().len(), &counts[0]["value"][1]), (1, &json!("18")), "{counts}");
+}
+
+/// Both replicas return at once with six hours. In the last cluster, one of them dies after two.
+#[tokio::test]
+async fn c10_the_backlogs_of_a_named_pair_leave_no_target_out_and_count_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let up = Up::ready(3, &dir, &["--cluster.initial-shards=8", "--self-metrics.interval=0"]);
+    let caller = Caller::new(&up);
+    wait_level(&caller);
+    let start_ms = now_ms() - 9 * 3_600_000;
+    let request = async |cluster: &str, pod: &str, hour: i64| {
+        let samples: Vec<_> = (0..60).map(|minute| (start_ms + (hour * 60 + minute) * 60_000, 1.0)).collect();
+        let all = (0..40).map(|target| series(&of_named(cluster, pod, &target.to_string()), &samples));
+        let (status, body) = caller.write_once(usize::from(pod == "second"), "/api/v1/write", all.collect()).await;
+        assert!(status.is_success() || status == StatusCode::SERVICE_UNAVAILABLE, "{status}: {body:?}");
+        status.is_success().then_some(())
+    };
+    let send = async |cluster: &str, pod: &str, hours: Range<i64>| {
+        for hour in hours {
+            eventually_async("a backlog is accepted", || request(cluster, pod, hour)).await;
+        }
+    };
+    for cluster in ["a", "b", "c", "d"] {
+        tokio::join!(send(cluster, "first", 0..6), send(cluster, "second", 0..6));
+    }
+    send("e", "first", 0..2).await;
+    send("e", "second", 0..2).await;
+    assert_eq!(request("e", "second", 2).await, None, "the elected replica has not sent this hour");
+    caller.succeed(Method::PUT, "/workspaces/default/ingest-rules", "ha_failover_timeout: 1s").await;
+    send("e", "second", 2..6).await;
+    let whole = caller.result(0, "count(sum by (cluster, instance) (count_over_time(up[10h])) == 360)", now_ms()).await;
+    assert_eq!(whole[0]["value"][1], "200");
+}

@@ -1,6 +1,7 @@
 //! The entry point for live samples: memory admission, splitting, the ingestion rate, routing, retries on a stale shard map, and metering.
 
 mod backlog;
+mod election;
 mod error;
 mod internal;
 mod memory;
@@ -28,7 +29,6 @@ use crate::otlp::{OtlpError, StaleMarker, endings, translate};
 use crate::route::{self, Kind, PartOutcome, RouteError};
 use crate::scrape::{Batch, BatchSlice};
 use crate::split::{ShardWrite, SplitRequest, SplitRules, Splitter};
-use crate::verdict::Rejections;
 use backlog::{BacklogPlan, Circumstances};
 use base::scope::Scope;
 use base::span;
@@ -227,9 +227,7 @@ impl<'a> WriteContext<'a> {
     /// Imports a backlog. The live samples in `split` have been charged, and get their full time afterwards.
     async fn import(&mut self, backlog: Backlog, plan: BacklogPlan, split: &SplitRequest) -> Result<ImportedBacklog, WriteError> {
         let imported = async {
-            let named = backlog.clone();
-            let election_parts = self.node.writes().run(move || named.election_parts()).await?;
-            conclude(&self.workspace.record.id, Rejections::default(), &self.send(&election_parts).await).result?;
+            Box::pin(self.announce(backlog.clone())).await?;
             backlog::settle(backlog.import(self.node, &self.workspace, &plan.scope, plan.import).await, plan.import == Kind::Import)
         };
         let imported = imported.await;

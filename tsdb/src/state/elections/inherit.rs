@@ -26,6 +26,15 @@ impl InheritedElection {
         Ok(Self(Followed { replica, heard_ms, interval, coverage, tenure }))
     }
 
+    pub(crate) fn replica(&self) -> &str {
+        &self.0.replica
+    }
+
+    /// The newest sample of all replicas that were elected so far.
+    pub(crate) fn newest_ms(&self) -> Option<Timestamp> {
+        self.0.coverage.newest_ms
+    }
+
     /// Whether `replica` is elected, has been heard after `heard_after_ms`, and is not behind.
     pub(crate) fn is_held_by(&self, replica: &str, heard_after_ms: Timestamp) -> bool {
         *self.0.replica == *replica && self.0.heard_ms > heard_after_ms && self.0.tenure.behind_since_ms.is_none()

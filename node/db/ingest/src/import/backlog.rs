@@ -12,8 +12,10 @@ use cluster::view::Workspace;
 use futures::future::BoxFuture;
 use model::Timestamp;
 use model::replicas::repeats_name;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
+use storage::shard::twin::Twin;
 use tsdb::chunk::Samples;
 use tsdb::import::Run;
 use tsdb::record::{Item, Record, Value};
@@ -29,6 +31,14 @@ pub(crate) struct BacklogSelection {
 impl BacklogSelection {
     fn has(&self, timestamp_ms: Timestamp) -> bool {
         self.range_ms.contains(&timestamp_ms)
+    }
+
+    /// Returns the selected samples of a row.
+    fn records_of(&self, row: &Row<'_>) -> Result<Vec<Record>, RowError> {
+        let mut records: Vec<Record> = row.samples().map(Record::float).collect();
+        row.records(|item, _| records.extend(if let Item::Sample(record) = item { Some(record) } else { None }))?;
+        records.retain(|record| self.has(record.timestamp_ms));
+        Ok(records)
     }
 
     /// Removes the selected samples from `parts`, and returns their number. Exemplars and metadata stay.
@@ -90,16 +100,31 @@ pub(crate) struct ImportedBacklog {
     pub(crate) histograms: Summary,
 }
 
+/// Stands for the backlog of one HA replica in the elections.
+#[derive(Debug, Default)]
+pub(crate) struct Announcement {
+    /// A part without rows for each shard that gets some of it.
+    pub(crate) parts: Vec<ShardWrite>,
+    /// Its newest sample.
+    pub(crate) newest_ms: Option<Timestamp>,
+}
+
 impl Backlog {
-    /// Returns an empty part for each HA replica whose name is repeated in a label. Such series can differ between the replicas,
-    /// so their import follows the election, in which these parts stand for them.
-    pub(crate) fn election_parts(&self) -> Vec<ShardWrite> {
-        let is_named = |part: &&ShardWrite| {
+    /// Returns the HA replicas whose name is repeated in a label. Such series can differ between the replicas, so their import follows
+    /// the election.
+    pub(crate) fn named_replicas(&self) -> Result<BTreeMap<Arc<Twin>, Announcement>, RowError> {
+        let mut named = BTreeMap::<_, Announcement>::new();
+        for (part, twin) in self.parts.iter().filter_map(|part| Some((part, part.twin.as_ref()?))) {
             let mut labels = Rows::new(&part.rows).flatten().flat_map(|row| labels_of(row.labels));
-            part.twin.as_ref().is_some_and(|twin| labels.any(|labels| repeats_name(&labels, &twin.replica)))
-        };
-        let empty = |part: &ShardWrite| ShardWrite { rows: Bytes::new(), row_count: 0, sample_count: 0, follows: false, ..part.clone() };
-        self.parts.iter().filter(is_named).map(empty).collect()
+            if labels.any(|labels| repeats_name(&labels, &twin.replica)) {
+                let own = named.entry(Arc::clone(twin)).or_default();
+                own.parts.push(ShardWrite { rows: Bytes::new(), row_count: 0, sample_count: 0, follows: false, ..part.clone() });
+                for row in Rows::new(&part.rows) {
+                    own.newest_ms = self.selection.records_of(&row?)?.iter().map(|record| record.timestamp_ms).max().max(own.newest_ms);
+                }
+            }
+        }
+        Ok(named)
     }
 
     /// Imports the samples, if their series are in `scope`.
@@ -156,10 +181,7 @@ impl Feed for Pass {
 
 impl Pass {
     fn feed_row(&mut self, encoder: &mut Encoder<'_>, part: &ShardWrite, row: &Row<'_>) -> Result<(), ImportError> {
-        let mut records: Vec<Record> = row.samples().map(Record::float).collect();
-        let read = row.records(|item, _| records.extend(if let Item::Sample(record) = item { Some(record) } else { None }));
-        read.map_err(ImportError::unavailable)?;
-        records.retain(|record| self.backlog.selection.has(record.timestamp_ms));
+        let mut records = self.backlog.selection.records_of(row).map_err(ImportError::unavailable)?;
         let selected = records.len();
         records.retain(|record| matches!(record.value, Value::Histogram(_)) == self.of_histograms);
         self.has_other_kind |= records.len() < selected;

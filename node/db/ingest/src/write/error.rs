@@ -157,6 +157,15 @@ pub enum UnavailableCause {
     /// The series that an OTLP request ends cannot be read now.
     #[error("cannot read the series that the request ends: {0}")]
     EndedSeries(Box<ReadError>),
+    /// The backlog of an HA standby may still be needed.
+    #[error("the backlog of HA standby {replica:?} is ahead of the elected replica, and is needed if that one fails")]
+    StandbyAhead {
+        /// The name of the standby.
+        replica: Box<str>,
+    },
+    /// The message of an error of the HA election, which cannot be cloned.
+    #[error("{0}")]
+    Election(String),
     /// The import of a backlog ended early.
     #[error("{0}")]
     Import(Box<ImportError>),

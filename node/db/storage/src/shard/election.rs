@@ -5,14 +5,14 @@ use super::runner::QueuedWrite;
 use super::twin::Twin;
 use crate::StorageHandle;
 use crate::admin::{self, AdminError};
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join_all, try_join_all};
 use model::{ShardId, Timestamp};
 use parking_lot::Mutex;
 use raft::ProposeError;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tsdb::error::Corruption;
-use tsdb::shard::ElectionSources;
+use tsdb::shard::{ElectionSources, is_ahead_of_elected};
 
 /// How often a leader asks the first shard about each standby.
 const COMPARISON_MS: i64 = 15_000;
@@ -65,11 +65,26 @@ pub async fn inherit(node: &Arc<StorageHandle>, local: &Arc<LocalShard>, part: &
         return if is_first { Ok(()) } else { Err(InheritError::NoMap) };
     }
     follow_first_shard(node, local, twin);
-    let sources = local.shard.election_sources(node.cluster().time().latest(), &twin.cluster, part.generation, &part.rows);
+    let sources = local.shard.election_sources(node.cluster().time().latest(), twin.borrowed(), part.generation, &part.rows);
     if sources.shards.is_empty() {
         return Ok(());
     }
     copy_elections(node, local, &twin.cluster, sources).await
+}
+
+/// Returns whether a backlog up to `newest_ms` is from a standby, and reaches beyond what the elected replica has written to `shards`.
+///
+/// # Errors
+/// A shard has not answered.
+pub async fn is_ahead(
+    node: &Arc<StorageHandle>,
+    workspace: &str,
+    shards: &BTreeSet<ShardId>,
+    twin: &Twin,
+    newest_ms: Timestamp,
+) -> Result<bool, InheritError> {
+    let elections = try_join_all(shards.iter().map(|shard| admin::ha_election(node, workspace, *shard, &twin.cluster))).await?;
+    Ok(is_ahead_of_elected(&elections.into_iter().flatten().collect::<Vec<_>>(), &twin.replica, newest_ms))
 }
 
 /// Elects a standby in the background if the first shard of the workspace has elected it. No write waits for that shard.

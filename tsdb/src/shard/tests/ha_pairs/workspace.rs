@@ -84,7 +84,8 @@ impl HaWorkspace {
     }
 
     fn inherit(&mut self, shard: &Shard, now_ms: i64, input: PartInput<'_>) {
-        let sources = shard.election_sources(now_ms, "eu", input.generation, input.rows).shards;
+        let Origin::Twin(twin) = input.origin else { return };
+        let sources = shard.election_sources(now_ms, twin, input.generation, input.rows).shards;
         let elections: Vec<Bytes> = sources.iter().filter_map(|source| self.shards[source.0 as usize].election("eu")).collect();
         if !elections.is_empty() {
             self.apply(shard, &entry::inherit_elections(now_ms, "eu", &elections).unwrap());

@@ -1,0 +1,39 @@
+//! Lets an HA replica that a label names stand for election before its backlog is imported (`invariants.md` C10).
+
+use super::result::conclude;
+use super::{UnavailableCause, WriteContext, WriteError};
+use crate::import::Backlog;
+use crate::split::ShardWrite;
+use crate::verdict::Rejections;
+use model::ShardId;
+use storage::shard::election::is_ahead;
+
+impl WriteContext<'_> {
+    /// The first shard hears each replica before the others, which adopt its election.
+    ///
+    /// A standby gets a temporary error while it is ahead of the elected replica, because it could not fill that time after a failover.
+    /// The elected replica either gets there, or falls silent and is replaced.
+    pub(super) async fn announce(&self, backlog: Backlog) -> Result<(), WriteError> {
+        let (record, keeps_all) = (&self.workspace.record, backlog.keeps_named_replicas);
+        let now_ms = self.node.cluster().time().latest();
+        let current = record.generations.iter().rfind(|generation| generation.from_ms <= now_ms);
+        let failed = |error: &dyn ToString| UnavailableCause::Election(error.to_string());
+        let named = self.node.writes().run(move || backlog.named_replicas()).await?.map_err(|error| failed(&error))?;
+        for (twin, mut announcement) in named {
+            let Some((current, any)) = current.zip(announcement.parts.first()) else { continue };
+            let Some(shard) = current.shards.first().copied().map(ShardId) else { continue };
+            let first = [ShardWrite { shard, generation: current.generation, ..any.clone() }];
+            let shards = announcement.parts.iter().map(|part| part.shard).collect();
+            announcement.parts.retain(|part| part.shard != shard);
+            for parts in [&first[..], &announcement.parts] {
+                conclude(&record.id, Rejections::default(), &self.send(parts).await).result?;
+            }
+            if let Some(newest_ms) = announcement.newest_ms.filter(|_| !keeps_all)
+                && is_ahead(self.node.storage(), &record.id, &shards, &twin, newest_ms).await.map_err(|error| failed(&error))?
+            {
+                return Err(UnavailableCause::StandbyAhead { replica: twin.replica.clone() }.into());
+            }
+        }
+        Ok(())
+    }
+}
