@@ -248,7 +248,6 @@ impl Plan {
                     entry: entry.clone(),
                     limit_error,
                     location: owners.location(own, entry),
-                    turn: tokio::sync::Mutex::default(),
                 });
             }
         }

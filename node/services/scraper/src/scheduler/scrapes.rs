@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 /// A failed scrape waits for its confirmation while the next ones start. So the slots of a target that are in progress may span that time.
@@ -45,8 +45,6 @@ pub(super) struct Member {
     /// Set while the pool exceeds its `target_limit`.
     pub(super) limit_error: Option<Arc<str>>,
     pub(super) location: Location,
-    /// Orders the requests of a subsecond target. Two at once could be answered in reverse, and make its counters fall.
-    pub(super) turn: tokio::sync::Mutex<()>,
 }
 
 impl Member {
@@ -75,7 +73,13 @@ pub(super) struct Scraped {
     write_status: WriteStatus,
     /// The size of the bodies of its latest slot.
     body_bytes: AtomicUsize,
+    /// Closed when the requests of its latest subsecond slot have ended.
+    latest_turn: Mutex<Option<oneshot::Receiver<()>>>,
 }
+
+/// The next slot of a subsecond target waits until this is dropped. Two requests at once could be answered in reverse, and make its
+/// counters fall.
+type Turn = Option<Arc<oneshot::Sender<()>>>;
 
 /// The latest scrape of one member, and its metadata.
 type Last = (LastScrape, Arc<[FamilyMetadata]>);
@@ -95,7 +99,8 @@ struct Fetched<'a> {
     time_ms: i64,
     duration: Duration,
     result: Result<Body, String>,
-    is_too_large: bool,
+    /// The limit that its body has exceeded.
+    exceeded_bytes: Option<usize>,
 }
 
 /// The result of a request, and the monotonic time at which it ended.
@@ -118,6 +123,7 @@ impl Scraped {
             withheld_at: Mutex::default(),
             write_status,
             body_bytes: AtomicUsize::new(0),
+            latest_turn: Mutex::default(),
         }
     }
 
@@ -151,8 +157,14 @@ impl Scraped {
             return metrics::scrapes::count_missed(&self.workspace, 1);
         };
         let (own, running) = (Arc::clone(node), node.scheduler.running.token());
+        // The order is fixed here, because tasks need not start in the order in which they are spawned.
+        let (turn, ended) = slots.is_subsecond().then(oneshot::channel).unzip();
+        let previous = std::mem::replace(&mut *self.latest_turn.lock(), ended);
         node.local.tasks().spawn("scrape", async move {
-            if isolated("scrape", Box::pin(self.scrape(&own, slots, slot_ms))).await.is_none() {
+            if let Some(previous) = previous {
+                let _ = previous.await;
+            }
+            if isolated("scrape", Box::pin(self.scrape(&own, slots, slot_ms, turn.map(Arc::new)))).await.is_none() {
                 self.series.lock().await.clear();
                 metrics::scrapes::count_missed(&self.workspace, 1);
             }
@@ -172,19 +184,21 @@ impl Scraped {
         });
     }
 
-    async fn scrape(&self, node: &Arc<ScraperHandle>, slots: Slots, slot_ms: i64) {
+    async fn scrape(&self, node: &Arc<ScraperHandle>, slots: Slots, slot_ms: i64, turn: Turn) {
         let members = Arc::clone(&self.members.lock());
         let due: Vec<&Member> = members
             .iter()
             .filter(|member| member.location != Location::OtherHost && slots.includes(slot_ms, member.entry.target.interval_ms))
             .collect();
-        let requests = join_all(due.iter().map(|member| self.request(node, member, slots, slot_ms)));
-        let (mut tracked, fetched) = tokio::join!(self.series.lock(), requests);
+        let requests = join_all(due.iter().map(|member| self.request(node, member, slots, slot_ms, turn.clone())));
+        drop(turn);
+        let (mut tracked, fetched) = tokio::join!(biased; self.series.lock(), requests);
         let fetched: Vec<Fetched<'_>> = fetched.into_iter().flatten().collect();
         let missed = due.len() - fetched.len();
         if missed == 0 {
-            let bodies = fetched.iter().filter_map(|fetched| fetched.result.as_ref().ok());
-            self.body_bytes.store(bodies.map(|body| body.bytes.len()).sum(), Ordering::Relaxed);
+            let bytes =
+                |fetched: &Fetched<'_>| fetched.result.as_ref().map_or(fetched.exceeded_bytes.unwrap_or(0), |body| body.bytes.len());
+            self.body_bytes.store(fetched.iter().map(bytes).sum(), Ordering::Relaxed);
         }
         metrics::scrapes::count_missed(&self.workspace, missed as u64);
         let Some(workspace) = node.metadata.view().workspace(&self.workspace).filter(|known| known.record.created_ms == self.created_ms)
@@ -213,7 +227,7 @@ impl Scraped {
     }
 
     /// Returns `None` if the slot is missed for a reason that says nothing about the target.
-    async fn request<'a>(&self, node: &ScraperHandle, member: &'a Member, slots: Slots, slot_ms: i64) -> Option<Fetched<'a>> {
+    async fn request<'a>(&self, node: &ScraperHandle, member: &'a Member, slots: Slots, slot_ms: i64, turn: Turn) -> Option<Fetched<'a>> {
         let rules = match rules(node, member).await {
             Ok(rules) => rules,
             Err(error) => {
@@ -222,22 +236,31 @@ impl Scraped {
                 return None;
             }
         };
-        let turn = if slots.is_subsecond() { Some(member.turn.lock().await) } else { None };
         let time_ms = super::now_ms(node).filter(|now_ms| slots.is_in_time(slot_ms, *now_ms))?;
         let host_error = if let Location::LostHost(error) = &member.location { Some(error) } else { None };
         if let Some(error) = member.limit_error.as_ref().or(host_error) {
-            return Some(Fetched { member, rules, time_ms, duration: Duration::ZERO, result: Err(error.to_string()), is_too_large: false });
+            return Some(Fetched {
+                member,
+                rules,
+                time_ms,
+                duration: Duration::ZERO,
+                result: Err(error.to_string()),
+                exceeded_bytes: None,
+            });
         }
         let start = node.local.clock().monotonic();
         let contact = *node.scheduler.contact.borrow();
         let Exchange { result, end } = self.exchange(node, member).await?;
         drop(turn);
-        let (duration, is_too_large) =
-            (end.saturating_sub(start), matches!(result, Err(FetchError::TooLarge { .. } | FetchError::LargerThanMemory { .. })));
+        let duration = end.saturating_sub(start);
+        let exceeded_bytes = match result {
+            Err(FetchError::TooLarge { bytes_max } | FetchError::LargerThanMemory { bytes_max }) => Some(bytes_max as usize),
+            _ => None,
+        };
         let overrun = Some(duration.saturating_sub(timeout(member))).filter(|overrun| *overrun > OVERRUN_MAX);
         let is_busy = matches!(result, Err(FetchError::Busy));
         let is_doubtful = match &result {
-            Err(_) if !is_too_large => {
+            Err(_) if exceeded_bytes.is_none() => {
                 // A target that had most of the time to itself is to blame.
                 let lost = lost_time(node, &contact, end).await?.max(overrun.unwrap_or_default());
                 is_busy || 2 * lost > duration.min(timeout(member))
@@ -253,7 +276,7 @@ impl Scraped {
         } else {
             self.withheld_at.lock().remove(&member.id);
         }
-        Some(Fetched { member, rules, time_ms, duration, result: result.map_err(|error| error.to_string()), is_too_large })
+        Some(Fetched { member, rules, time_ms, duration, result: result.map_err(|error| error.to_string()), exceeded_bytes })
     }
 
     /// Makes the request. Returns `None`, and gives the target away, if only another node connects to it.
@@ -283,7 +306,8 @@ impl Scraped {
         fetched: Fetched<'_>,
         slot_ms: i64,
     ) -> (Box<dyn ScrapeBatch>, bool) {
-        let Fetched { member, rules, time_ms, duration, result, is_too_large } = fetched;
+        let Fetched { member, rules, time_ms, duration, result, exceeded_bytes } = fetched;
+        let is_too_large = exceeded_bytes.is_some();
         tracked.member = member.id;
         if std::mem::replace(&mut tracked.spec, member.rules_key()) != member.rules_key() {
             tracked.series.set_job(rules);

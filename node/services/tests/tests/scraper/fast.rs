@@ -61,3 +61,14 @@ async fn a_busy_host_costs_a_fast_target_only_the_slots_that_it_sleeps_through()
     assert!(stored >= (ended_ms - began_ms) / 10 - 1, "{stored} in {} ms", ended_ms - began_ms);
     assert_eq!(node.query("resets(requests_total[10m]) > 0").await, []);
 }
+
+/// After a pause of the process, several slots of a target start at once. A worker thread runs the task that it has spawned last first.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_slots_of_a_fast_target_are_requested_in_order_after_a_pause() {
+    let node = start_fast(10, &[]).await;
+    for _ in 0..10 {
+        tokio::spawn(async { std::thread::sleep(Duration::from_millis(25)) }).await.unwrap();
+        node.until(&format!("timestamp(requests_total) * 1000 > {}", node.now_ms()), 1).await;
+    }
+    assert_eq!(node.query("resets(requests_total[10m]) > 0").await, []);
+}
