@@ -141,15 +141,33 @@ async fn results_that_could_not_be_computed_again_are_not_replaced() {
     cluster.put_rules("main", &slo("0.5").replace("errors[10m]", "left[10m]")).await;
     refuses(r#"rule "ratio" reads the results of the later group "budget""#).await;
 
+    for (expr, reason) in [
+        ("avg_over_time(ratio[10m])", r#"rule "ratio" reads {__name__="ratio"}, which the delete"#),
+        ("errors / reqests", r#"when {__name__="reqests"} has no samples"#),
+        (r#"errors * on () (vector(1) or label_replace(vector(1), "a", "b", "", ""))"#, r#"rule "ratio" cannot be evaluated"#),
+    ] {
+        cluster.put_rules("main", &slo("0.5").replace("avg_over_time(errors[10m])", expr)).await;
+        refuses(reason).await;
+    }
+
     cluster.store(0, vec![series(&[("__name__", "errors")], &[(now_ms() - 24 * HOUR_MS, 0.25)])]).await;
     cluster.succeed(Method::PUT, "/workspaces/default/retention-rules", r#"{"rules":[{"selector":"errors","days":1}]}"#).await;
     cluster.put_rules("main", &slo("0.5").replace("10m", "23h")).await;
-    refuses("have expired; start at").await;
+    refuses("have expired, and the first whole window ends at").await;
 
     cluster.put_rules("main", &slo("0.5")).await;
     let delete = format!("/api/v1/admin/tsdb/delete_series?match[]=errors&end={}", now_ms() / 1000 - 2 * 3600);
     cluster.succeed(Method::POST, &delete, "").await;
-    refuses(r#"the inputs of rule "ratio" no longer cover the range: it has a result at"#).await;
+    refuses(r#"the inputs of rule "ratio" do not cover the range: it has a result at"#).await;
+}
+
+#[tokio::test]
+async fn a_rule_that_has_results_without_its_input_is_replaced() {
+    let cluster = Cluster::with_errors(&["--web.enable-admin-api=true"]).await;
+    assert_eq!(cluster.backfill(&["--start", "150m"]).0, 0);
+    cluster.put_rules("main", &slo("0.5").replace("avg_over_time(errors[10m])", "sum(timeouts) or vector(0)")).await;
+    let (code, output) = cluster.backfill(&["--start", "150m", "--replace"]);
+    assert_eq!((code, cluster.budget().await), (0, "1".into()), "{output}");
 }
 
 #[tokio::test]

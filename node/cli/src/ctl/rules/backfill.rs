@@ -21,7 +21,8 @@ use tokio::time::Instant;
 /// How long one batch may take, and for how long it is repeated while the server is unavailable.
 pub(in crate::ctl) const TIMEOUT: Duration = Duration::from_secs(900);
 const PAUSE: Duration = Duration::from_secs(1);
-const NO_UNDO: &str = "An undo of the delete cannot restore the values that the backfill replaces.";
+const CAUTION: &str = "Until the backfill ends, rules that read these series see the gap, and can record wrong values or alert. \
+                       An undo of the delete cannot restore the values that the backfill replaces.";
 
 /// Arguments of `flotilla ctl rules backfill`.
 #[derive(Debug, Args)]
@@ -79,7 +80,7 @@ impl Totals {
 pub(in crate::ctl) async fn loss(caller: &Caller, workspace: &str, args: &BackfillArgs) -> Result<Option<String>, CtlError> {
     let BackfillPlan { start_ms, end_ms, selectors, .. } = plan(caller, workspace, args).await?;
     let (start, end) = (format_time(start_ms), format_time(end_ms));
-    Ok((!selectors.is_empty()).then(|| format!("This will delete from {start} to {end}:\n  {}\n{NO_UNDO}", selectors.join("\n  "))))
+    Ok((!selectors.is_empty()).then(|| format!("This will delete from {start} to {end}:\n  {}\n{CAUTION}", selectors.join("\n  "))))
 }
 
 /// Returns the [`Totals`].
@@ -87,7 +88,7 @@ pub(super) async fn run(caller: &Caller, workspace: &str, args: &BackfillArgs) -
     let plan = plan(caller, workspace, args).await?;
     if !plan.selectors.is_empty() {
         delete(caller, workspace, &plan).await?;
-        writeln!(std::io::stderr().lock(), "Deleted the results of {} rule(s) in the range. {NO_UNDO}", plan.selectors.len())?;
+        writeln!(std::io::stderr().lock(), "Deleted the results of {} rule(s) in the range. {CAUTION}", plan.selectors.len())?;
     }
     let mut totals = Totals::default();
     for (at, group) in plan.groups.iter().enumerate() {
@@ -106,7 +107,8 @@ pub(super) async fn run(caller: &Caller, workspace: &str, args: &BackfillArgs) -
                     [] => format!("resume with the group {group:?} and --start {start}"),
                     _ => format!("resume with --start {}", format_time(plan.start_ms)),
                 };
-                let deleted = if args.replace { ", without --replace, or get the other results back with `flotilla ctl undo`" } else { "" };
+                let undo = format!(", without --replace, or undo the delete, which `flotilla ctl undo --workspace {workspace}` lists");
+                let deleted = if args.replace { undo.as_str() } else { "" };
                 CtlError::Refused(format!("{error}\n{resume}{deleted}"))
             })?;
             (next_ms, is_continued) = (done.next_start_ms, true);

@@ -13,10 +13,13 @@ use rule_definitions::definition::{CompiledRule, Group};
 use rule_definitions::settings;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// The most times at which the results of a rule are compared with its inputs.
 const PROBES_MAX: i64 = 200;
+/// The most of those at which a rule is evaluated.
+const TRIALS_MAX: usize = 16;
 /// Samples this close to the end of a retention suggest that older ones have expired.
 const EDGE: InputWindow = InputWindow { start_ms: -2 * 86_400_000, end_ms: 3_600_000, is_range: true };
 
@@ -31,6 +34,14 @@ pub enum ReplaceError {
         /// Where the other rule is.
         other: String,
     },
+    /// The delete would remove the input of the rule itself.
+    #[error("rule {rule:?} reads {input}, which the delete of its results could remove; give the rule another name")]
+    OwnInput {
+        /// The name of the rule.
+        rule: String,
+        /// The selector of its input.
+        input: String,
+    },
     /// A group would be evaluated while its inputs are deleted.
     #[error("rule {rule:?} reads the results of the later group {later:?}; replace the groups one by one, that one first")]
     Order {
@@ -40,7 +51,7 @@ pub enum ReplaceError {
         later: String,
     },
     /// The retention has removed a part of a window.
-    #[error("the inputs of rule {rule:?} no longer cover the range: older samples of {selector} have expired; start at {} or later", format_time(*start_ms))]
+    #[error("the inputs of rule {rule:?} no longer cover the range: older samples of {selector} have expired, and the first whole window ends at {}", format_time(*start_ms))]
     Expired {
         /// The name of the rule.
         rule: String,
@@ -50,15 +61,17 @@ pub enum ReplaceError {
         start_ms: Timestamp,
     },
     /// A stored result cannot be computed again.
-    #[error("the inputs of rule {rule:?} no longer cover the range: it has a result at {}, when none of them has samples", format_time(*time_ms))]
+    #[error("the inputs of rule {rule:?} do not cover the range: it has a result at {}, when {selector} has no samples", format_time(*time_ms))]
     Missing {
         /// The name of the rule.
         rule: String,
+        /// Its input.
+        selector: String,
         /// The latest such time that was found.
         time_ms: Timestamp,
     },
     /// A query has failed for good.
-    #[error("the inputs of rule {rule:?} cannot be checked: {reason}")]
+    #[error("rule {rule:?} cannot be evaluated: {reason}")]
     Query {
         /// The name of the rule.
         rule: String,
@@ -126,10 +139,15 @@ impl Replacement<'_> {
                 if let Some((other, _)) = self.others.iter().find(|(_, other)| writes(other, &results)) {
                     return Err(ReplaceError::Shared { selector: selector(&results), other: other.clone() });
                 }
+                let sources = sources::of(node, self.workspace, self.namespace, &group.definition).unwrap_or_default();
+                let reads_own = sources.is_empty() || sources.iter().any(|source| source.record.id == self.workspace.record.id);
+                if let Some(input) = inputs.iter().find(|input| reads_own && may_write(rule, &input.matchers)) {
+                    return Err(ReplaceError::OwnInput { rule: rule.name.clone(), input: selector(&input.matchers) });
+                }
                 if let Some(later) = self.groups[at + 1..].iter().find(|later| inputs.iter().any(|input| writes(later, &input.matchers))) {
                     return Err(ReplaceError::Order { rule: rule.name.clone(), later: later.definition.name.clone() });
                 }
-                let refusal = Inputs { node, replacement: self, group, rule, inputs }.refusal(lookback_ms).await;
+                let refusal = Inputs { node, replacement: self, group, rule, compiled, inputs }.refusal(lookback_ms).await;
                 match refusal {
                     Ok(None) => selectors.insert(selector(&results)),
                     Ok(Some(refusal)) => return Err(refusal),
@@ -148,13 +166,14 @@ struct Inputs<'a> {
     replacement: &'a Replacement<'a>,
     group: &'a Group,
     rule: &'a Rule,
+    compiled: &'a CompiledRule,
     inputs: Vec<RuleInput>,
 }
 
 impl Inputs<'_> {
     /// Returns why they do not cover the range, if they do not.
     async fn refusal(&self, lookback_ms: i64) -> Result<Option<ReplaceError>, Failure> {
-        let Replacement { workspace, start_ms, end_ms, .. } = *self.replacement;
+        let Replacement { workspace, groups, start_ms, end_ms, .. } = *self.replacement;
         if let Some(expired) = self.expired().await? {
             return Ok(Some(expired));
         }
@@ -164,15 +183,29 @@ impl Inputs<'_> {
         let step_ms = ((end_ms - start_ms) / PROBES_MAX).max(interval_ms);
         let since_probe = InputWindow { start_ms: -step_ms, end_ms: 0, is_range: true };
         let probes = Probes { first_ms: start_ms + step_ms - 1, last_ms: end_ms + step_ms - 1, step_ms };
-        let mut uncovered = self.present(&self.querier(probes.first_ms), &results_of(self.rule), since_probe, probes).await?;
-        for input in &self.inputs {
-            if !uncovered.is_empty() {
-                let window = InputWindow { start_ms: input.window.start_ms - step_ms - lookback_ms, ..input.window };
-                uncovered = &uncovered - &self.present(&self.source_querier(probes.first_ms), &input.matchers, window, probes).await?;
+        let stored = self.present(&self.querier(probes.first_ms), &results_of(self.rule), since_probe, probes).await?;
+        let Some(&last_ms) = stored.last() else { return Ok(None) };
+        // A rule that fails does so before anything is deleted.
+        self.has_result(last_ms.min(end_ms)).await?;
+        // The backfill writes the results of its other rules again.
+        let is_rewritten =
+            |input: &&RuleInput| groups.iter().flat_map(|group| recording(group)).any(|(rule, _)| may_write(rule, &input.matchers));
+        for input in self.inputs.iter().filter(|input| !is_rewritten(input)) {
+            let window = InputWindow { start_ms: input.window.start_ms - step_ms - lookback_ms, ..input.window };
+            let uncovered = &stored - &self.present(&self.source_querier(probes.first_ms), &input.matchers, window, probes).await?;
+            for time_ms in uncovered.iter().rev().step_by(uncovered.len().div_ceil(TRIALS_MAX).max(1)).map(|time_ms| end_ms.min(*time_ms)) {
+                if !self.has_result(time_ms).await? {
+                    return Ok(Some(ReplaceError::Missing { rule: self.rule.name.clone(), selector: selector(&input.matchers), time_ms }));
+                }
             }
         }
-        let missing = |time_ms: &Timestamp| ReplaceError::Missing { rule: self.rule.name.clone(), time_ms: end_ms.min(*time_ms) };
-        Ok(uncovered.last().filter(|_| !self.inputs.is_empty()).map(missing))
+        Ok(None)
+    }
+
+    async fn has_result(&self, time_ms: Timestamp) -> Result<bool, Failure> {
+        let CompiledRule { text, expr, .. } = self.compiled;
+        let samples = self.source_querier(time_ms).run(text, expr, Duration::ZERO).await.samples?;
+        Ok(!self.rule.record(samples, self.group.definition.limit).map_err(Failure::rule)?.is_empty())
     }
 
     /// Finds an input whose first window reaches beyond the retention of its workspace, or of a retention rule.
