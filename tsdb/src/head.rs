@@ -46,6 +46,9 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::hint::black_box;
 
+/// Slots whose newest times are scanned in the time that it takes to look up one series.
+const SLOTS_PER_LOOKUP: u64 = 64;
+
 /// Id that no series has: marks a free slot.
 pub(crate) const NO_SERIES: u32 = u32::MAX;
 
@@ -275,18 +278,35 @@ impl Head {
         self.recent.unsure_in(after_ms, to_ms, most)
     }
 
-    /// Whether a series is in the head and may have a sample after `after_ms`. Does not touch its line.
-    pub(crate) fn continues_after(&self, sid: u32, after_ms: Timestamp) -> bool {
-        self.slot_of_sid(sid).is_some_and(|slot| !self.recent.has_ended(slot, after_ms))
+    /// Removes from `sids` the series that are known to have no sample after `after_ms`. It may also remove those that are not in the
+    /// head. Touches no line.
+    pub(crate) fn remove_ended(&self, sids: &mut RoaringBitmap, after_ms: Timestamp) {
+        if sids.len() * SLOTS_PER_LOOKUP > u64::from(self.slot_count()) {
+            let ended = u64::from(self.recent.count_ended(after_ms));
+            if ended.min(self.live.saturating_sub(ended)) < sids.len() {
+                match 2 * ended < self.live {
+                    true => *sids -= self.sids_in(self.recent.by_end(after_ms, true)),
+                    false => *sids &= self.sids_in(self.recent.by_end(after_ms, false)),
+                }
+                return;
+            }
+        }
+        let continues = |sid: &u32| self.slot_of_sid(*sid).is_some_and(|slot| !self.recent.has_ended(slot, after_ms));
+        *sids = sids.iter().filter(continues).collect();
     }
 
     /// Returns the series of which only parts can tell whether they have a sample in (`after_ms`, `to_ms`].
     pub(crate) fn doubtful_in(&self, after_ms: Timestamp, to_ms: Timestamp) -> RoaringBitmap {
         let is_open =
             |slot: u32| self.line(slot).and_then(Line::open).is_some_and(|(open, _)| open.first_ms() <= to_ms && open.last_ms() > after_ms);
-        let unsure = self.unsure_in(after_ms, to_ms, usize::MAX).into_iter().flatten();
-        let slots = unsure.filter(|slot| !self.recent.has_ended(*slot, after_ms) && !is_open(*slot));
-        slots.filter_map(|slot| self.series(slot)).map(|series| series.sid).collect()
+        self.sids_in(self.recent.doubtful_in(after_ms, to_ms).into_iter().filter(|slot| !is_open(*slot)))
+    }
+
+    /// Returns the IDs of the series in some slots.
+    pub(crate) fn sids_in(&self, slots: impl IntoIterator<Item = u32>) -> RoaringBitmap {
+        let mut sids: Vec<u32> = slots.into_iter().filter_map(|slot| self.series(slot)).map(|series| series.sid).collect();
+        sids.sort_unstable();
+        sids.into_iter().collect()
     }
 
     /// Slots in use or free.

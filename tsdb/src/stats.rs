@@ -107,7 +107,7 @@ impl Shard {
         loop {
             let head = self.head.read();
             let to = head.slot_count().min(from + SLOTS_AT_ONCE);
-            for line in (from..to).filter_map(|slot| head.series(slot).and_then(|_| head.line(slot))) {
+            for line in (from..to).filter_map(|slot| head.line(slot)) {
                 let (chunks, times_ms) = line.chunks();
                 counts.chunks += chunks;
                 if let Some((first, last)) = times_ms {

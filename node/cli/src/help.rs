@@ -92,7 +92,7 @@ pub fn group_of(name: &str) -> &'static str {
 }
 
 pub(crate) fn is_listed(list: &str, name: &str) -> bool {
-    list.split_whitespace().any(|listed| listed == name)
+    list.split_ascii_whitespace().any(|listed| listed == name)
 }
 
 fn heading(table: &[(&'static str, &str)], name: &str) -> Option<&'static str> {

@@ -51,8 +51,7 @@ impl ReadView {
         let head = self.head()?;
         let evicted = head.evicted.after(range.after_ms);
         if evicted.is_some() {
-            let ended: RoaringBitmap = in_head.iter().filter(|sid| !head.continues_after(*sid, range.after_ms)).collect();
-            in_head -= ended;
+            head.remove_ended(&mut in_head, range.after_ms);
         }
         Ok(Unended { in_head, evicted })
     }

@@ -3,7 +3,7 @@
 mod in_head;
 
 use super::{Candidates, ReadError, ReadView, TimeRange};
-use crate::select::{Merged, OneByOne};
+use crate::select::{Merged, OneByOne, Source};
 use crate::state::Tombstones;
 use crate::store::{Day, StoredScope};
 use model::{Labels, Matcher};
@@ -140,7 +140,9 @@ impl ReadView {
         if !self.head()?.evicted.reaches(range.after_ms) {
             return visit(&Among { in_head, is_checked: false, stored: Some(whole_days) });
         }
-        visit(&Among { in_head, is_checked: false, stored: None })?;
+        let mut in_head = in_head.unwrap_or_else(|| self.shard.index.read().all().clone());
+        self.head()?.remove_ended(&mut in_head, range.after_ms);
+        visit(&Among { in_head: Some(in_head), is_checked: false, stored: None })?;
         // This must follow the look at the head, which series may have left meanwhile.
         let head = self.head()?;
         let doubtful = head.evicted.after(range.after_ms).map(|evicted| evicted | head.doubtful_in(range.after_ms, range.to_ms));

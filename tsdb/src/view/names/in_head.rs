@@ -35,8 +35,7 @@ impl Asked<'_> {
 
     fn meets(&self, sid: u32) -> bool {
         let line = || self.head.slot_of_sid(sid).and_then(|slot| self.head.line(slot));
-        let TimeRange { after_ms, to_ms } = self.range;
-        self.is_checked || (self.head.continues_after(sid, after_ms) && line().is_some_and(|line| line.meets(after_ms, to_ms)))
+        self.is_checked || line().is_some_and(|line| line.meets(self.range.after_ms, self.range.to_ms))
     }
 
     fn any_meets(&self, postings: Postings<'_>) -> bool {
@@ -82,7 +81,7 @@ impl Asked<'_> {
             return Some(RoaringBitmap::new());
         }
         let slots = self.head.unsure_in(self.range.after_ms, self.range.to_ms, usize::try_from(most).unwrap_or(usize::MAX))?;
-        Some(slots.into_iter().filter_map(|slot| self.head.series(slot)).map(|series| series.sid).collect())
+        Some(self.head.sids_in(slots))
     }
 
     fn values_into(&self, name: &str, merged: &mut Merged<'_>) {
