@@ -72,7 +72,7 @@ fn what_a_scrape_config_may_not_use_is_named() {
         (json!({"consulSDConfigs": [{"server": "a:1", "tokenRef": secret("token")}]}), "consul_sd_configs"),
         (json!({"ionosSDConfigs": [{"datacenterID": "a"}]}), "ionos_sd_configs"),
         (json!({"dnsSDConfigs": [{"names": ["a"], "newField": 1}]}), "new_field"),
-        (json!({"scrapeInterval": "1s"}), "scrape_interval"),
+        (json!({"dnsSDConfigs": [{"names": ["a"], "refreshInterval": "1s"}]}), "refresh_interval"),
     ] {
         let error = error(Kind::ScrapeConfig, &spec);
         assert!(error.contains(expected), "{error}");

@@ -307,7 +307,7 @@ fn a_deny_of_queries_or_writes_closes_the_routes_that_store_rules() {
         Endpoint::Ruler(_) => route.action == Some(Action::PutRulerConfig) && route.path.contains("{name}"),
         _ => matches!(route.action, Some(Action::CreateRuleGroupsNamespace | Action::PutRuleGroupsNamespace)),
     };
-    assert_eq!(of_workspaces().filter(|route| stores_rules(route)).count(), 15);
+    assert_eq!(of_workspaces().filter(|route| stores_rules(route)).count(), 18);
     for action in [Action::QueryMetrics, Action::RemoteWrite] {
         let world = World::new(&[allow(&["aps:*"]), statement("Deny", &[action.as_str()], WORKSPACE)], None);
         for route in of_workspaces().filter(|route| route.action != Some(action)) {
