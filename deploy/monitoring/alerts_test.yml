@@ -556,19 +556,37 @@ tests:
         summary: The last backup job of the kind forget failed.
         runbook: docs/operate/runbooks.md#flotillabackupjobfailed
 
-- name: the age is compared with the schedule of each cluster
+- name: overdue work alerts once for all nodes, unless its duty has another alert
   input_series:
-  - {series: 'flotilla_backup_interval_seconds{cluster="late"}', values: '3600x11'}
-  - {series: 'flotilla_backup_age_seconds{cluster="late"}', values: '11000x11'}
-  - {series: 'flotilla_backup_interval_seconds{cluster="never"}', values: '3600x11'}
-  - {series: 'process_start_time_seconds{cluster="never"}', values: '-11000x11'}
-  - {series: 'flotilla_backup_interval_seconds{cluster="good"}', values: '3600x11'}
-  - {series: 'flotilla_backup_age_seconds{cluster="good"}', values: '4000x11'}
-  - {series: 'process_start_time_seconds{cluster="good"}', values: '-900000x11'}
+  - {series: 'flotilla_overdue_seconds{instance="a", workspace="w", duty="expiry", state="late"}', values: '4000x6'}
+  - {series: 'flotilla_overdue_seconds{instance="b", workspace="w", duty="expiry", state="late"}', values: '3700x6'}
+  - {series: 'flotilla_overdue_seconds{instance="a", workspace="w", duty="alerts", state="dropped"}', values: '0x6'}
+  - {series: 'flotilla_overdue_seconds{instance="a", workspace="w", duty="rules", state="failing"}', values: '60x6'}
+  - {series: 'flotilla_overdue_seconds{instance="a", workspace="w", duty="cooling", state="late"}', values: '900000x6'}
+  alert_rule_test:
+  - {alertname: FlotillaWorkOverdue, eval_time: 4m}
+  - alertname: FlotillaWorkOverdue
+    eval_time: 5m
+    exp_alerts:
+    - exp_labels: {severity: warning, workspace: w, duty: expiry}
+      exp_annotations:
+        summary: Work of the duty expiry is overdue or was dropped in workspace w.
+        runbook: docs/operate/runbooks.md#flotillaworkoverdue
+    - exp_labels: {severity: warning, workspace: w, duty: alerts}
+      exp_annotations:
+        summary: Work of the duty alerts is overdue or was dropped in workspace w.
+        runbook: docs/operate/runbooks.md#flotillaworkoverdue
+
+- name: a scheduled backup is overdue, or a manual one is two days old
+  input_series:
+  - {series: 'flotilla_overdue_seconds{cluster="late", workspace="system", duty="backups", state="late"}', values: '7400x11'}
+  - {series: 'flotilla_backup_interval_seconds{cluster="forgotten"}', values: '0x11'}
+  - {series: 'flotilla_backup_age_seconds{cluster="forgotten"}', values: '180000x11'}
+  - {series: 'flotilla_backup_interval_seconds{cluster="weekly"}', values: '604800x11'}
+  - {series: 'flotilla_backup_age_seconds{cluster="weekly"}', values: '400000x11'}
   - {series: 'flotilla_backup_interval_seconds{cluster="manual"}', values: '0x11'}
   - {series: 'flotilla_backup_age_seconds{cluster="manual"}', values: '90000x11'}
   - {series: 'flotilla_backup_interval_seconds{cluster="unused"}', values: '0x11'}
-  - {series: 'process_start_time_seconds{cluster="unused"}', values: '-900000x11'}
   alert_rule_test:
   - {alertname: FlotillaBackupTooOld, eval_time: 9m}
   - alertname: FlotillaBackupTooOld
@@ -578,16 +596,16 @@ tests:
       exp_annotations:
         summary: No backup of the cluster has succeeded for more than two backup intervals.
         runbook: docs/operate/runbooks.md#flotillabackuptooold
-    - exp_labels: {severity: warning, cluster: never}
+    - exp_labels: {severity: warning, cluster: forgotten}
       exp_annotations:
         summary: No backup of the cluster has succeeded for more than two backup intervals.
         runbook: docs/operate/runbooks.md#flotillabackuptooold
 
 - name: a destination alerts for its slowest shard, and for an hour after a loss
   input_series:
-  - {series: 'flotilla_forward_lag_seconds{instance="a", workspace="w", remote_name="bad"}', values: '400x6'}
-  - {series: 'flotilla_forward_lag_seconds{instance="b", workspace="w", remote_name="bad"}', values: '5x6'}
-  - {series: 'flotilla_forward_lag_seconds{instance="a", workspace="w", remote_name="good"}', values: '5x6'}
+  - {series: 'flotilla_overdue_seconds{instance="a", workspace="w", duty="forwarding", remote_name="bad"}', values: '400x6'}
+  - {series: 'flotilla_overdue_seconds{instance="b", workspace="w", duty="forwarding", remote_name="bad"}', values: '70x6'}
+  - {series: 'flotilla_overdue_seconds{instance="a", workspace="w", duty="forwarding", remote_name="good"}', values: '70x6'}
   - {series: 'flotilla_forward_last_loss_timestamp_seconds{workspace="w", remote_name="bad"}', values: '1x61'}
   - {series: 'flotilla_forward_last_loss_timestamp_seconds{workspace="w", remote_name="good"}', values: '0x61'}
   alert_rule_test:

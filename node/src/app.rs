@@ -384,6 +384,7 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
 async fn stop<L: Listen>(started: Started<L>, http_stop: CancellationToken, http: tokio::task::JoinHandle<Drained>) {
     let Started { node, services, rpc } = started;
     node.cluster().announce_stop();
+    cluster::duty::note_stop(node.cluster()).await;
     let delay = node.cluster().config().web.shutdown_delay;
     if !delay.is_zero() {
         tracing::info!(seconds = delay.as_secs_f64(), "not ready, but serving until --web.shutdown-delay has passed");

@@ -2,6 +2,8 @@
 
 use alerting::alertmanager::silence::{Silence, SilenceError};
 use backup::{BackupHandle, SilencePage, Silences};
+use cluster::ClusterHandle;
+use cluster::duty::{self, Duty, Probe, Work};
 use control_groups::Machines;
 use cost::CostHandle;
 use database::Database;
@@ -9,6 +11,7 @@ use db_client::CallError;
 use fetch::Fetcher;
 use forward::ForwardHandle;
 use futures::future::BoxFuture;
+use model::ShardId;
 use rule_definitions::RuleDefinitions;
 use rules::RulesHandle;
 use rules::alertmanager::{Query, Response, client};
@@ -54,6 +57,7 @@ impl Services {
         let config = self.db.cluster.config();
         let tasks = self.db.cluster.tasks();
         let rules = || Arc::clone(&self.rules);
+        tasks.spawn("duties", duty::run(Arc::clone(&self.db.cluster), self.probes()));
         let silences = Arc::new(Alertmanagers(rules()));
         tasks.spawn(
             "backups",
@@ -88,10 +92,31 @@ impl Services {
         }
     }
 
+    fn probes(&self) -> Vec<Probe> {
+        let cluster = &self.db.cluster;
+        let own = [
+            Probe::quick(cluster, backup::health::unfinished),
+            Probe::quick(&self.scraper, scraper::unfinished),
+            Probe::new(Probe::OFTEN, &self.forward, forward::unfinished),
+            Probe::quick(&Arc::new((Arc::clone(cluster), Arc::clone(&self.rules))), |(cluster, rules)| unled_workspaces(cluster, rules)),
+            duty::losses(cluster, [&rules::metrics::LOSSES[..], &scraper::metrics::LOSSES].concat()),
+        ];
+        own.into_iter().chain(self.db.probes()).chain(rules::health::probes(&self.rules)).collect()
+    }
+
     /// Returns a sender that commits the queries of this node in the control groups.
     pub fn usage_sender(&self) -> query::usage::Sender {
         query::usage::Sender::new(Arc::clone(&self.db.query), Arc::<RulesHandle>::clone(&self.rules))
     }
+}
+
+/// Returns the workspaces with rules or receivers whose control group this node leads without running them.
+fn unled_workspaces(cluster: &ClusterHandle, rules: &RulesHandle) -> Vec<Work> {
+    let meta = cluster.meta().get();
+    let is_led = |group: u64| cluster.groups().group(ShardId(group)).is_some_and(|group| group.is_leader());
+    let defining = meta.workspaces.values().filter(|workspace| workspace.service.definitions().next().is_some());
+    let unled = defining.filter(|workspace| workspace.control_group.is_some_and(is_led) && rules.leaders().get(&workspace.id).is_none());
+    unled.map(|workspace| Work::waiting(Duty::Rules, "the start of the rules of a workspace", duty::MINUTE).of(&workspace.id)).collect()
 }
 
 fn fetcher(db: &Database) -> Fetcher {

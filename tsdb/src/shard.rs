@@ -41,6 +41,7 @@ mod stored;
 mod tests;
 mod told;
 mod undo;
+mod unfinished;
 mod unmatched;
 mod volume;
 mod write;

@@ -8,7 +8,7 @@
 //! | [`route`], [`interval`], [`inhibit`], [`silence`], [`mute`] | Where an alert goes, and what mutes it |
 //! | [`alert`], [`log`], [`history`], [`state`] | The replicated state and its commands |
 //! | [`dispatch`], [`coalesce`] | The decisions of the leader |
-//! | [`view`] | Reads: lists of alerts and silences, and explanations |
+//! | [`view`], [`unsent`] | Reads: lists of alerts and silences, explanations, and the alerts that await a notification |
 //! | [`limits`] | The bounds of all of these |
 
 pub mod alert;
@@ -30,6 +30,7 @@ pub mod silence;
 pub mod state;
 #[cfg(test)]
 mod tests;
+pub mod unsent;
 pub mod view;
 
 pub use shared::Shared;

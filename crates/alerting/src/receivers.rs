@@ -11,6 +11,7 @@ mod discord;
 mod email;
 mod error;
 mod explain;
+mod fallback;
 mod global;
 mod incidentio;
 mod limit;
@@ -38,8 +39,9 @@ mod webhook;
 
 pub use address::{AddressError, Mailbox};
 pub use email::{Mail, SmtpServer};
-pub use error::{Cause, ConfigError, Fault, Findings, Refusal, Refused, RenderError};
+pub use error::{Cause, ConfigError, Fault, Findings, Refusal, Refused, RenderError, Warning};
 pub use explain::{Service, without_secrets};
+pub(crate) use fallback::{DEFAULTS, unknown_function};
 pub use global::Global;
 pub use message::{Content, HttpMessage, Message};
 pub use redact::redact;
@@ -98,6 +100,8 @@ pub struct Receiver {
     pub labels: LabelSet,
     /// Where notifications go. A receiver without integrations discards them.
     pub integrations: Vec<Integration>,
+    /// Whether one of its templates calls a function that does not exist.
+    pub calls_unknown_function: bool,
     /// The line on which the receiver starts.
     pub line: u64,
 }
@@ -138,6 +142,7 @@ impl Receiver {
     pub fn parse(node: &Node, global: &Global, findings: &mut Findings) -> Result<Self, ConfigError> {
         let section = Section::new(node, "receiver", &[KEYS, UNSUPPORTED_KEYS], findings)?;
         let mut integrations = Vec::new();
+        let mut unknown_calls = Vec::new();
         for (kind, send_resolved, parse) in KINDS {
             for (index, item) in section.list(&format!("{kind}_configs"))?.iter().enumerate() {
                 if integrations.len() == INTEGRATIONS_MAX {
@@ -153,6 +158,7 @@ impl Receiver {
                 }
                 let settings = parse(item, global, findings)?.into();
                 let send_resolved = yaml::section::Section::unchecked(item)?.bool_or("send_resolved", send_resolved)?;
+                fallback::find_unknown_calls(item, &mut unknown_calls);
                 integrations.push(Integration { kind, index, send_resolved, settings });
             }
         }
@@ -166,7 +172,9 @@ impl Receiver {
         if let Some(label) = labels.insert("name".to_owned(), name.clone()).filter(|label| *label != name) {
             return Err(Cause::NameLabel { name, label }.at(section.line_of("labels")));
         }
-        Ok(Self { name, labels: labels.into(), integrations, line: node.line })
+        let calls_unknown_function = !unknown_calls.is_empty();
+        findings.warnings.append(&mut unknown_calls);
+        Ok(Self { name, labels: labels.into(), integrations, calls_unknown_function, line: node.line })
     }
 }
 

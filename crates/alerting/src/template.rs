@@ -163,6 +163,11 @@ impl TemplateSet {
         self.definitions.contains_key(name)
     }
 
+    /// Returns the names of its templates.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.definitions.keys().map(String::as_str)
+    }
+
     /// Executes a template as Go's `text/template` does, within [`Limits::NOTIFICATION`]. `now_ms` is the time of `now` and `since`.
     ///
     /// # Errors

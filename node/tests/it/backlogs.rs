@@ -2,7 +2,7 @@
 
 use crate::support::peers::{Prometheus, program};
 use crate::support::scrape::{Peer, flag, write};
-use crate::support::{Caller, Machines, Node, Server, eventually, eventually_async, free_ports, now_ms, seconds, wait_level};
+use crate::support::{Caller, Machines, Node, Server, ctl, eventually, eventually_async, free_ports, now_ms, seconds, wait_level};
 use serde_json::json;
 use std::process::Command;
 
@@ -66,4 +66,50 @@ async fn the_last_node_is_readable_and_rules_then_wait_for_all_backlogs() {
             assert_eq!(*point, expected[index]["value"], "{series}");
         }
     }
+}
+
+#[tokio::test]
+async fn rules_do_not_wait_for_own_targets_that_have_left_or_changed_during_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let (target, machines) = (Peer::start(), Machines::new("node", 1));
+    let config = flag(&write(&dir, "own.yml", &target.jobs(&["stays", "leaves"])));
+    let mut node = machines.start(&[&config]).remove(0);
+    let caller = Caller::unpooled(&node.url);
+    let first_value = async |query: &str| {
+        let value = || async { caller.result(0, query, now_ms()).await[0]["value"][1].as_str()?.parse::<f64>().ok() };
+        eventually_async(query, value).await
+    };
+    let rules = "groups: [{name: g, interval: 1s, rules: [{record: all, expr: count(answer)}]}]";
+    caller.succeed(reqwest::Method::PUT, "/config/v1/rules/main", rules).await;
+    first_value("count_over_time((all == 2)[1m:1s]) > 3").await;
+    eventually("the targets are stored", || machines.data(0).join("scrape-targets.json").exists().then_some(()));
+
+    node.kill();
+    let down_ms = now_ms();
+    eventually("it is an outage", || (now_ms() > down_ms + 8000).then_some(()));
+    let relabeled =
+        target.jobs(&["stays"]).replace("static_configs", "metric_relabel_configs: [{target_label: new, replacement: a}], static_configs");
+    write(&dir, "own.yml", &relabeled);
+    let _node = machines.start(&[&config]);
+    // The scrapes are the clock, and a wait would last for 90 of them.
+    let scrapes =
+        first_value(&format!("count_over_time(answer{{new='a'}}[5m]) and on () timestamp(all) > {}", seconds(down_ms + 8000))).await;
+    assert!(scrapes < 60.0, "{scrapes}");
+}
+
+#[tokio::test]
+async fn up_does_not_wait_for_a_spool_that_the_ingestion_rate_cannot_take() {
+    let dir = tempfile::tempdir().unwrap();
+    let (target, machines) = (Peer::start(), Machines::new("node", 1));
+    let config = flag(&write(&dir, "own.yml", &target.jobs(&["a", "b", "c"])));
+    let mut node = machines.start(&[&config]).remove(0);
+    ctl(&node.url, &["limits", "default", "--set", "ingestion_rate=1", "--set", "ingestion_burst_size=12"]).unwrap();
+    let scrapes = || target.heads.lock().unwrap().matches("GET ").count() / 3;
+    eventually("scrapes wait", || (scrapes() > 10).then_some(()));
+    node.stop();
+    let _node = machines.start(&[&config]);
+    let (caller, started_ms, before) = (Caller::unpooled(&node.url), now_ms(), scrapes());
+    let query = format!("timestamp(up) > {}", seconds(started_ms));
+    eventually_async(&query, || async { (caller.result(0, &query, now_ms()).await.as_array()?.len() == 3).then_some(()) }).await;
+    assert!(scrapes() - before < 60, "the wait for the spool would last for 120 scrapes");
 }

@@ -1,6 +1,6 @@
 //! Damage on one node's disk: found, quarantined, never answered from, and repaired from the other nodes.
 
-use crate::support::{Caller, Up, agreed_digest, contains, eventually_async, id_of, metric, now_ms, replicas, series};
+use crate::support::{Caller, Up, agreed_digest, contains, eventually, eventually_async, id_of, metric, now_ms, replicas, series};
 use proto::prometheus::TimeSeries;
 use reqwest::StatusCode;
 use std::fs;
@@ -83,6 +83,29 @@ async fn c14_a_repair_purges_a_delete_after_waiting_for_one_window() {
     let caller = Caller::new(&site.up);
     let is_purged = || async { (caller.data("/workspaces/default/undo").await["removals"][0]["cause"] == "it was purged").then_some(()) };
     eventually_async("the delete is purged", is_purged).await;
+}
+
+#[tokio::test]
+async fn the_scrubber_goes_on_where_it_was_before_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = |period: &str| {
+        Up::ready(1, &dir, &["--web.enable-admin-api=true", "--self-metrics.interval=0s", "--cluster.initial-shards=3", period])
+    };
+    let mut up = start("--storage.scrub-period=0");
+    store(&Caller::new(&up), now_ms() / 1000 * 1000).await;
+    assert_eq!(up.stop().code(), Some(0));
+    // Each process reads one part, and then pauses for longer than it lives.
+    let place = || serde_json::from_slice::<serde_json::Value>(&fs::read(up.data.join("node-1/scrub.json")).ok()?).ok();
+    let mut shards = std::collections::BTreeSet::new();
+    for _ in 0..12 {
+        let (before, mut up) = (place(), start("--storage.scrub-period=14d"));
+        shards.insert(eventually("a further part is read", || place().filter(|now| Some(now) != before.as_ref()))["shard"].as_u64());
+        assert_eq!(up.stop().code(), Some(0));
+        if shards.len() == 3 {
+            return;
+        }
+    }
+    panic!("only {shards:?} were read");
 }
 
 /// Three nodes with samples on their disks, up to the time `t`.

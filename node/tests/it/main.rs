@@ -35,6 +35,7 @@ mod dependencies;
 mod deploy;
 mod diagnosis;
 mod drain;
+mod duties;
 mod exemplars;
 mod expiry;
 mod federation;

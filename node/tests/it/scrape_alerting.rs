@@ -6,6 +6,7 @@ use crate::support::{Server, Single, Up, eventually, free_ports, get};
 use base::tls::authority::{Authority, Life};
 use model::{Clock, clock::SystemClock};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::process::Command;
 
 const RULES: &str = "groups: [{name: g, rules: [{alert: Paged, expr: vector(1), labels: {replica: a}}]}]";
@@ -62,13 +63,13 @@ alerting:
 }
 
 #[test]
-fn a_new_leader_reaches_the_alertmanagers_while_their_discovery_fails() {
+fn a_new_leader_and_a_restarted_node_reach_the_alertmanagers_while_their_discovery_fails() {
     let (dir, peer) = (tempfile::tempdir().unwrap(), Peer::start());
     write(&dir, "a.rules", RULES);
     write(&dir, "found.yml", &format!("- targets: ['127.0.0.1:{}']", peer.port));
     let config =
         "global: {evaluation_interval: 1s}\nrule_files: [a.rules]\nalerting: {alertmanagers: [file_sd_configs: [files: [found.yml]]]}";
-    let up = Up::ready(3, &dir, &[&flag(&write(&dir, "prometheus.yml", config)), "--rules.alert.resend-delay=1s"]);
+    let mut up = Up::ready(3, &dir, &[&flag(&write(&dir, "prometheus.yml", config)), "--rules.alert.resend-delay=1s"]);
     let ports = [up.port, up.port + 2, up.port + 4];
     wait_for_alert(&peer, "Paged");
     eventually("all nodes know it", || ports.iter().all(|port| listed(*port)["activeAlertmanagers"][0].is_object()).then_some(()));
@@ -85,6 +86,37 @@ fn a_new_leader_reaches_the_alertmanagers_while_their_discovery_fails() {
             peer.posted.lock().unwrap().clear();
             wait_for_alert(&peer, "Paged");
         }
+    });
+    up.wait_back(leader..=leader);
+    let restarted = ports[usize::from(leader) - 1];
+    eventually("the restarted node knows it", || listed(restarted)["activeAlertmanagers"][0].is_object().then_some(()));
+
+    write(&dir, "found.yml", "[]");
+    eventually("it is forgotten", || ports.iter().all(|port| listed(*port)["activeAlertmanagers"] == json!([])).then_some(()));
+}
+
+#[test]
+fn all_12013_alerts_of_one_group_arrive_with_their_first_evaluation() {
+    let (dir, peer) = (tempfile::tempdir().unwrap(), Peer::start());
+    let values = |name: &str, count: usize| {
+        let one = |value| format!(r#"label_replace(vector(1), "{name}", "{value}", "", "")"#);
+        (0..count).map(one).collect::<Vec<_>>().join(" or ")
+    };
+    let product = |left: String, name: &str| {
+        let one = |value| format!(r#"label_replace({left}, "{name}", "{value}", "", "")"#);
+        (0..10).map(one).collect::<Vec<_>>().join(" or ")
+    };
+    let thousand = product(product(values("a", 10), "b"), "c");
+    let many = (0..12).map(|n| json!({"alert": format!("Many{n}"), "expr": thousand}));
+    let rules: Vec<Value> = [json!({"alert": "Critical", "expr": values("a", 13)})].into_iter().chain(many).collect();
+    write(&dir, "a.rules", &json!({"groups": [{"name": "g", "interval": "10s", "rules": rules}]}).to_string());
+    let config = format!("rule_files: [a.rules]\nalerting: {{alertmanagers: [static_configs: [targets: ['127.0.0.1:{}']]]}}", peer.port);
+    let _node = Single::start(&[&flag(&write(&dir, "prometheus.yml", &config)), "--rules.alert.resend-delay=1h"]);
+    eventually("all have arrived", || {
+        let posted = peer.posted.lock().unwrap().clone();
+        (posted.matches("generatorURL").count() >= 12_013).then_some(())?;
+        let batches = serde_json::Deserializer::from_str(&posted).into_iter::<Vec<Value>>().map_while(Result::ok);
+        (batches.flatten().map(|alert| alert["labels"].to_string()).collect::<BTreeSet<_>>().len() == 12_013).then_some(())
     });
 }
 

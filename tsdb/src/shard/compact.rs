@@ -108,7 +108,7 @@ impl Shard {
         self.hidden().0.settled_by(log_index)
     }
 
-    fn due_rewrite(&self, node_is_idle: bool) -> Option<RewritePlan> {
+    pub(super) fn due_rewrite(&self, node_is_idle: bool) -> Option<RewritePlan> {
         let now_ms = self.time_ms();
         let view = self.store().view();
         let durable = view.point().map_or(0, |point| point.index);
@@ -221,7 +221,7 @@ fn due_ms(tombstone: &Tombstone) -> Option<Timestamp> {
 
 /// Whether a part may hold something that a delete takes away. An index may: it lists series until the whole day is rewritten, also where
 /// their samples have gone otherwise, with a damaged part that another replica replaced.
-fn touches(tombstone: &Tombstone, part: &StoredPart) -> bool {
+pub(super) fn touches(tombstone: &Tombstone, part: &StoredPart) -> bool {
     part.min_log_index < tombstone.settled_index() && part.overlaps(tombstone.first_ms, tombstone.last_ms)
 }
 

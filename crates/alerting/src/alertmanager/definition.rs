@@ -1,18 +1,13 @@
 //! The stored form of a configuration, which AMP and Mimir share: a YAML document with `template_files` and `alertmanager_config`.
 
 use super::config::{Config, ConfigError};
-use crate::receivers::{DEFAULT_TEMPLATES, Fault, Findings, Refusal, Refused, RenderError};
+use crate::receivers::{DEFAULTS, Fault, Findings, Refusal, Refused, RenderError};
 use crate::template::{ParseError, TemplateSet};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use yaml::print;
 
 /// Size of a definition.
 pub const BYTES_MAX: usize = 1 << 20;
-
-static DEFAULTS: LazyLock<Result<TemplateSet, ParseError>> = LazyLock::new(|| {
-    let mut templates = TemplateSet::new();
-    templates.add("default.tmpl", DEFAULT_TEMPLATES).map(|()| templates)
-});
 
 /// Why a definition is invalid. A line in the configuration or in a template counts from the start of that text.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -142,7 +137,7 @@ impl Definition {
         Self {
             config: Arc::new(Config::fallback()),
             // The receivers of additions need the defaults.
-            templates: DEFAULTS.clone().unwrap_or_else(|_| TemplateSet::new()),
+            templates: DEFAULTS.clone(),
             warnings: Vec::new(),
             faults: Vec::new(),
             proxies: Vec::new(),
@@ -152,7 +147,7 @@ impl Definition {
 }
 
 fn templates(files: &[yaml::Entry]) -> Result<TemplateSet, DefinitionError> {
-    let mut set = DEFAULTS.clone().map_err(|error| DefinitionError::Template { name: "default.tmpl".to_owned(), error })?;
+    let mut set = DEFAULTS.clone();
     let mut bytes = 0;
     for file in files {
         let text = file.value.as_text().ok_or(DefinitionError::TemplateFiles { line: file.line })?;

@@ -82,6 +82,7 @@ pub struct Dispatcher {
     queued: BTreeMap<GroupId, Timestamp>,
     /// The late alerts that are not routed yet.
     unannounced: BTreeSet<Fingerprint>,
+    unconfirmed: BTreeSet<Fingerprint>,
     /// When the next firing alert times out, or the next late one is announced.
     next_end_ms: Timestamp,
     next_maintenance_ms: Timestamp,
@@ -105,6 +106,7 @@ impl Dispatcher {
             finished: BTreeSet::new(),
             queued: BTreeMap::new(),
             unannounced: BTreeSet::new(),
+            unconfirmed: BTreeSet::new(),
             next_end_ms: Timestamp::MAX,
             next_maintenance_ms: now_ms + MAINTENANCE_INTERVAL_MS,
             started_ms: now_ms,
@@ -122,6 +124,11 @@ impl Dispatcher {
             self.busy.remove(&group);
         }
         self.finished.insert(group);
+    }
+
+    /// Sets the alerts whose rules have stalled. A notification of only such alerts is not repeated, so a dead man's switch notices.
+    pub fn set_unconfirmed(&mut self, alerts: BTreeSet<Fingerprint>) {
+        self.unconfirmed = alerts;
     }
 
     /// The number of groups.
@@ -314,7 +321,8 @@ impl Dispatcher {
         }
         if group.wants_flush(&busy) {
             self.muter.refresh(&self.config, state, now_ms);
-            group.flush(&Flush { config: &self.config, muter: &self.muter, state, now_ms }, &mut busy, plan);
+            let flush = Flush { config: &self.config, muter: &self.muter, unconfirmed: &self.unconfirmed, state, now_ms };
+            group.flush(&flush, &mut busy, plan);
         }
         let settled = group.remove_settled(route, state, now_ms);
         self.subscriptions -= settled.len() * self.config.receiver(route).integrations.len().max(1);

@@ -40,6 +40,8 @@ pub enum Kind {
     Retrying,
     /// An attempt succeeded.
     Delivered,
+    /// A notification was delivered without something that its configuration asks for. Written from feature level 13 on.
+    Modified,
     /// The last attempt failed. The next flush tries again, unless some recipients got the notification.
     Failed,
     /// A silence was created or changed.

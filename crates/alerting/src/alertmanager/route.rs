@@ -32,6 +32,8 @@ pub struct Settings {
     pub group_interval_ms: i64,
     /// The time after which an unchanged notification is repeated.
     pub repeat_interval_ms: i64,
+    /// Templates whose results the templates of the receiver can read.
+    pub labels: LabelSet,
 }
 
 impl Default for Settings {
@@ -42,6 +44,7 @@ impl Default for Settings {
             group_wait_ms: 30_000,
             group_interval_ms: 5 * 60_000,
             repeat_interval_ms: 4 * 3_600_000,
+            labels: LabelSet::default(),
         }
     }
 }

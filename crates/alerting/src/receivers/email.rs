@@ -124,8 +124,8 @@ impl Email {
             ("Date".to_owned(), now.strftime("%a, %d %b %Y %H:%M:%S +0000").to_string()),
         ]);
         for (name, template) in &self.headers {
-            let value = expander.text("headers", template)?;
-            headers.insert(name.clone(), if name == "Subject" { SUBJECT.cut(value) } else { value });
+            let value = if name == "Subject" { expander.line("subject", template, SUBJECT) } else { expander.text("headers", template) };
+            headers.insert(name.clone(), value?);
         }
         let day = match self.threading {
             Threading::Off => None,
@@ -138,8 +138,8 @@ impl Email {
         }
         Ok(Content::Mail(Box::new(Mail {
             server: self.server.clone(),
-            from: sender(&expander.text("from", &self.from)?)?,
-            to: recipients(&expander.text("to", &self.to)?)?,
+            from: sender(&expander.address("from", &self.from)?)?,
+            to: recipients(&expander.address("to", &self.to)?)?,
             headers,
             text: (!self.text.is_empty()).then(|| expander.body("text", &self.text, TEXT)).transpose()?.map(|body| body.text),
             html: (!self.html.is_empty()).then(|| expander.body("html", &self.html, HTML)).transpose()?.map(|body| body.text),

@@ -227,3 +227,32 @@ pub enum RenderError {
         setting: &'static str,
     },
 }
+
+/// What a message lacks of what its configuration asks for.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Warning {
+    /// A template failed.
+    #[error("{field} has its default text, because its template failed: {reason}")]
+    Template {
+        /// The setting.
+        field: &'static str,
+        /// The error of the template.
+        reason: String,
+    },
+    /// The template of a route's label failed.
+    #[error("the route label {name:?} is not expanded: {reason}")]
+    RouteLabel {
+        /// The name of the label.
+        name: String,
+        /// The error of the template.
+        reason: String,
+    },
+    /// SNS would have refused the message for this attribute.
+    #[error("the attribute {name:?} was removed, because {cause}")]
+    Attribute {
+        /// The start of its name.
+        name: String,
+        /// What is wrong with it.
+        cause: &'static str,
+    },
+}

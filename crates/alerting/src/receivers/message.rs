@@ -1,6 +1,7 @@
 //! A rendered notification, ready to be delivered.
 
 use super::email::Mail;
+use super::error::Warning;
 use super::explain::Service;
 use super::response::Protocol;
 use super::sns::AwsSigning;
@@ -19,6 +20,8 @@ pub struct Message {
     pub timeout: Option<Duration>,
     /// What is sent, and where.
     pub content: Content,
+    /// What it lacks.
+    pub warnings: Vec<Warning>,
 }
 
 /// The content of a [`Message`].

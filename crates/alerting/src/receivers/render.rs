@@ -4,15 +4,15 @@ mod shorten;
 
 pub(super) use shorten::Fitted;
 
-use super::error::RenderError;
+use super::error::{RenderError, Warning};
 use super::message::omit_empty;
 use super::section::{Members, template_call};
-use super::{Integration, Message, Settings};
-use crate::template::notification::{Data, Status};
+use super::{DEFAULTS, Integration, Message, Settings, fallback};
+use crate::template::notification::{Data, KeyValues, Status};
 use crate::template::{self, ExecuteCause, Functions, Limits, Syntax, Template, TemplateSet};
 use http_config::Secret;
 use serde_json::Value;
-use std::cell::{Cell, OnceCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 
 /// Bytes that all templates of a message may produce together.
@@ -27,6 +27,10 @@ const FALLBACK_STEPS: u64 = 5_000_000;
 const FIELD_STEPS_MIN: u64 = 20_000;
 /// Alerts that a text is rendered from if all alerts exceed the limits of a template.
 const FALLBACK_ALERTS: usize = 200;
+/// How often a label of a route can refer to another one, plus one.
+const ROUTE_LABEL_PASSES_MAX: usize = 10;
+/// The warnings of one message.
+const WARNINGS_MAX: usize = 16;
 /// The text of a required field whose default template is redefined as blank.
 const LAST_RESORT: &str = r#"{{ .Status }} {{ join " " .CommonLabels.Values }}"#;
 
@@ -50,9 +54,12 @@ pub struct Notification<'a> {
 /// # Errors
 /// See [`RenderError`].
 pub fn render(integration: &Integration, templates: &TemplateSet, notification: &Notification<'_>) -> Result<Message, RenderError> {
-    let expander = Expander::new(templates, *notification);
+    let warnings = RefCell::default();
+    let unlabelled = Expander::new(integration.kind, templates, *notification, &warnings);
+    let labelled = (!notification.data.route_labels.is_empty()).then(|| unlabelled.expand_route_labels());
+    let expander = unlabelled.with_data(labelled.as_ref().unwrap_or(notification.data));
     let (content, timeout) = match &*integration.settings {
-        Settings::Webhook(webhook) => (webhook.render(templates, notification), webhook.timeout),
+        Settings::Webhook(webhook) => (webhook.render(&expander), webhook.timeout),
         Settings::Email(email) => (email.render(&expander), None),
         Settings::PagerDuty(pagerduty) => (pagerduty.render(&expander), pagerduty.timeout),
         Settings::OpsGenie(opsgenie) => (opsgenie.render(&expander), None),
@@ -64,15 +71,19 @@ pub fn render(integration: &Integration, templates: &TemplateSet, notification: 
         Settings::VictorOps(victorops) => (victorops.render(&expander), None),
         Settings::Pushover(pushover) => (pushover.render(&expander), None),
         Settings::Webex(webex) => (webex.render(&expander), None),
-        Settings::IncidentIo(incidentio) => (Ok(incidentio.render(notification)), incidentio.timeout),
+        Settings::IncidentIo(incidentio) => (Ok(incidentio.render(expander.notification())), incidentio.timeout),
         Settings::RocketChat(rocketchat) => (rocketchat.render(&expander), None),
         Settings::Mattermost(mattermost) => (mattermost.render(&expander), None),
     };
-    Ok(Message { id: notification.id.to_owned(), timeout, content: content? })
+    Ok(Message { id: notification.id.to_owned(), timeout, content: content?, warnings: warnings.take() })
 }
 
 /// Executes templates on the data of one notification, within the limits of a message.
 pub(super) struct Expander<'a> {
+    /// The kind of the integration.
+    kind: &'static str,
+    warnings: &'a RefCell<Vec<Warning>>,
+    has_fallen_back: Cell<bool>,
     templates: &'a TemplateSet,
     notification: Notification<'a>,
     all_alerts: OnceCell<template::Value>,
@@ -84,8 +95,11 @@ pub(super) struct Expander<'a> {
 }
 
 impl<'a> Expander<'a> {
-    pub(super) fn new(templates: &'a TemplateSet, notification: Notification<'a>) -> Self {
+    fn new(kind: &'static str, templates: &'a TemplateSet, notification: Notification<'a>, warnings: &'a RefCell<Vec<Warning>>) -> Self {
         Self {
+            kind,
+            warnings,
+            has_fallen_back: false.into(),
             templates,
             notification,
             all_alerts: OnceCell::new(),
@@ -95,6 +109,47 @@ impl<'a> Expander<'a> {
             steps_left: MESSAGE_STEPS.into(),
             fallback_steps_left: FALLBACK_STEPS.into(),
         }
+    }
+
+    /// Returns an expander for other data of the same message, with limits of its own.
+    pub(super) fn with_data<'d>(&'d self, data: &'d Data) -> Expander<'d> {
+        Expander::new(self.kind, self.templates, Notification { data, ..self.notification }, self.warnings)
+    }
+
+    /// Returns the data with the results of its route labels. They can refer to each other, so all are expanded until none changes. As
+    /// in Alertmanager, they do not know the reason of the notification, and one that fails keeps its text.
+    fn expand_route_labels(&self) -> Data {
+        let original = self.notification.data;
+        let mut data = Data { notification_reason: "unknown".to_owned(), ..original.clone() };
+        let mut failures = Vec::new();
+        for _ in 0..ROUTE_LABEL_PASSES_MAX {
+            let value = data.to_value();
+            self.expansions.set(0);
+            failures.clear();
+            let expand = |(name, source): (&String, &String)| {
+                let result = self.run(self.templates, "labels", source, Syntax::Text, &self.steps_left, || &value);
+                (name.clone(), result.map_err(|error| failures.push((name.clone(), error.to_string()))).unwrap_or_else(|()| source.clone()))
+            };
+            let labels: KeyValues = original.route_labels.iter().map(expand).collect();
+            if labels == data.route_labels {
+                break;
+            }
+            data.route_labels = labels;
+        }
+        failures.into_iter().for_each(|(name, reason)| self.warn(Warning::RouteLabel { name, reason }));
+        Data { notification_reason: original.notification_reason.clone(), ..data }
+    }
+
+    pub(super) fn warn(&self, warning: Warning) {
+        let mut warnings = self.warnings.borrow_mut();
+        if warnings.len() < WARNINGS_MAX && !warnings.contains(&warning) {
+            warnings.push(warning);
+        }
+    }
+
+    /// Whether one of its templates has failed, and was replaced.
+    pub(super) fn has_fallen_back(&self) -> bool {
+        self.has_fallen_back.get()
     }
 
     pub(super) fn notification(&self) -> &Notification<'a> {
@@ -130,9 +185,20 @@ impl<'a> Expander<'a> {
         self.execute(field, source, Syntax::Text, &self.steps_left, || self.all_alerts())
     }
 
+    /// Expands a setting that decides who gets the message, for which there is no default.
+    pub(super) fn address(&self, field: &'static str, source: &str) -> Result<String, RenderError> {
+        let warnings = RefCell::default();
+        let strict = Expander { warnings: &warnings, ..self.with_data(self.notification.data) };
+        let text = strict.text(field, source)?;
+        match warnings.take().pop() {
+            Some(Warning::Template { reason, .. }) => Err(RenderError::Template { field, reason }),
+            _ => Ok(text),
+        }
+    }
+
     /// Expands a secret setting, which must not be empty.
     pub(super) fn secret(&self, field: &'static str, source: &Secret) -> Result<Secret, RenderError> {
-        let text = self.text(field, source.expose()).map_err(|_| RenderError::SecretTemplate { field })?;
+        let text = self.address(field, source.expose()).map_err(|_| RenderError::SecretTemplate { field })?;
         if text.is_empty() { Err(RenderError::Empty { field }) } else { Ok(text.into()) }
     }
 
@@ -159,8 +225,28 @@ impl<'a> Expander<'a> {
         self.all_alerts.get_or_init(|| self.notification.data.to_value())
     }
 
+    /// Executes the default template of the field if `source` is invalid or fails.
     fn execute<'v>(
         &self,
+        field: &'static str,
+        source: &str,
+        syntax: Syntax,
+        steps_left: &Cell<u64>,
+        data: impl Fn() -> &'v template::Value,
+    ) -> Result<String, RenderError> {
+        match self.run(self.templates, field, source, syntax, steps_left, &data) {
+            Err(RenderError::Template { field, reason }) => {
+                self.warn(Warning::Template { field, reason });
+                self.has_fallen_back.set(true);
+                self.run(&DEFAULTS, field, &fallback::source(self.kind, field), syntax, steps_left, data)
+            }
+            result => result,
+        }
+    }
+
+    fn run<'v>(
+        &self,
+        templates: &TemplateSet,
         field: &'static str,
         source: &str,
         syntax: Syntax,
@@ -174,7 +260,7 @@ impl<'a> Expander<'a> {
             return Err(RenderError::TooManyTemplates { max: EXPANSIONS_MAX });
         }
         let steps_max = steps_left.get().clamp(FIELD_STEPS_MIN, Limits::NOTIFICATION.steps_max);
-        let (text, steps) = self.templates.expand_within(source, syntax, data(), self.notification.now_ms, steps_max);
+        let (text, steps) = templates.expand_within(source, syntax, data(), self.notification.now_ms, steps_max);
         steps_left.set(steps_left.get().saturating_sub(steps));
         let text = text.map_err(|error| match &error {
             template::Error::Execute { cause, .. } if is_limit(cause) => RenderError::TemplateLimit { field, reason: error.to_string() },

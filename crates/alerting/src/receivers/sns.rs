@@ -116,14 +116,14 @@ impl Sns {
     pub(super) fn render(&self, expander: &Expander<'_>) -> Result<Content, RenderError> {
         self.check()?;
         let (key, parameter, template) = &self.destination;
-        let destination = expander.text(key, template)?;
+        let destination = expander.address(key, template)?;
         let mut attributes = BTreeMap::new();
         for (name, value) in &self.attributes {
             attributes.insert(expander.text("attributes", name)?, expander.text("attributes", value)?);
         }
         let (mut repairs, is_sms) = (Repairs::default(), *key == "phone_number");
         // Options such as the price and the sender of an SMS are for the owner of the AWS account to set.
-        repairs.add_attributes(attributes, self.node_topic().is_none());
+        repairs.add_attributes(attributes, self.node_topic().is_none()).into_iter().for_each(|warning| expander.warn(warning));
         let message = expander.body("message", &self.message, Limit::bytes(repairs.message_bytes_max(is_sms)))?;
         let message = repairs.message(message, is_sms);
         let mut form = vec![("Action", "Publish".to_owned()), ("Version", "2010-03-31".to_owned()), ("Message", message)];

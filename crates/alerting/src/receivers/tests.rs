@@ -3,6 +3,7 @@
 mod addresses;
 mod defaults;
 mod explanations;
+mod fallbacks;
 mod limits;
 mod services;
 

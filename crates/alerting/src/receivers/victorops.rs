@@ -69,7 +69,7 @@ impl VictorOps {
             body[name] = expander.text("custom_fields", source)?.into();
         }
         // An empty routing key is valid: it selects the default route.
-        let routing_key = expander.text("routing_key", self.routing_key.expose());
+        let routing_key = expander.address("routing_key", self.routing_key.expose());
         let routing_key = routing_key.map_err(|_| RenderError::SecretTemplate { field: "routing_key" })?;
         let url = with_path(&self.url, std::iter::once(self.key.expose()).chain(routing_key.split('/')));
         let request = Request::json(url, body.to_string());

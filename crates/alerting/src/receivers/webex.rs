@@ -42,7 +42,7 @@ impl Webex {
         let expand = |source: &str| expander.body("message", source, MESSAGE).map(|body| body.text);
         let body = json!({
             "markdown": required(&self.message, "webex.default.message", expand)?,
-            "roomId": expander.text("room_id", &self.room_id)?,
+            "roomId": expander.address("room_id", &self.room_id)?,
         });
         let request = Request::json(self.url.clone(), omit_empty(body, "roomId").to_string());
         Ok(Content::http(&self.http, Protocol::Plain, request).answered_by(Service::Webex))

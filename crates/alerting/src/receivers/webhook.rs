@@ -5,7 +5,6 @@ use super::error::{ConfigError, Findings, RenderError};
 use super::render::{Expander, is_valid_template};
 use super::section::Section;
 use super::{Content, Global, Notification, Protocol, structured};
-use crate::template::TemplateSet;
 use crate::template::notification::Data;
 use http_config::{HttpConfig, Request, Secret};
 use serde::Serialize;
@@ -52,7 +51,7 @@ pub(super) fn with_alerts_max(all: &Data, max: usize) -> Cow<'_, Data> {
         return Cow::Borrowed(all);
     }
     let data = Data::new("", all.group_labels.clone(), all.alerts[..max].to_vec(), &all.external_url, &all.notification_reason);
-    Cow::Owned(Data { receiver: all.receiver.clone(), ..data })
+    Cow::Owned(Data { receiver: all.receiver.clone(), route_labels: all.route_labels.clone(), ..data })
 }
 
 impl Webhook {
@@ -75,13 +74,14 @@ impl Webhook {
         })
     }
 
-    pub(super) fn render(&self, templates: &TemplateSet, notification: &Notification<'_>) -> Result<Content, RenderError> {
-        let all = notification.data;
+    pub(super) fn render(&self, expander: &Expander<'_>) -> Result<Content, RenderError> {
+        let Notification { data: all, group_key, .. } = *expander.notification();
         let data = &*with_alerts_max(all, self.alerts_max);
-        let expander = Expander::new(templates, Notification { data, ..*notification });
-        let body = match &self.payload {
-            Some(payload) => structured::expand("payload", payload, &expander)?.to_string(),
-            None => webhook_body(data, notification.group_key, all.alerts.len() - data.alerts.len()),
+        let expander = expander.with_data(data);
+        let payload = self.payload.as_ref().map(|payload| structured::expand("payload", payload, &expander)).transpose()?;
+        let body = match payload.filter(|_| !expander.has_fallen_back()) {
+            Some(payload) => payload.to_string(),
+            None => webhook_body(data, group_key, all.alerts.len() - data.alerts.len()),
         };
         Ok(Content::http(&self.http, Protocol::Plain, Request::json(expander.secret("url", &self.url)?, body)))
     }

@@ -20,6 +20,8 @@ pub(super) fn find(name: &str, set: Functions) -> Option<&'static Function> {
 
 pub(super) struct Call<'a> {
     pub(super) arguments: &'a [Value],
+    /// The data with which the execution began.
+    pub(super) root: &'a Value,
     pub(super) budget: &'a Budget,
     pub(super) environment: &'a Environment<'a>,
     pub(super) patterns: &'a Patterns,

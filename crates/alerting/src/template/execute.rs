@@ -35,7 +35,7 @@ pub(super) fn html(parsed: &Parsed, data: &Value, environment: &Environment<'_>)
 
 fn run<'a>(
     parsed: &'a Parsed,
-    data: &Value,
+    data: &'a Value,
     environment: &'a Environment<'a>,
     budget: &'a Budget,
     output: Output<'a>,
@@ -45,7 +45,8 @@ fn run<'a>(
         variables.extend(RULE_VARIABLES.map(|(variable, field)| (variable, data.get(field))));
     }
     let patterns = Patterns::default();
-    let mut machine = Machine { parsed, environment, budget, patterns, output, variables, depth: 0, name: &parsed.name, line: 1 };
+    let mut machine =
+        Machine { parsed, root: data, environment, budget, patterns, output, variables, depth: 0, name: &parsed.name, line: 1 };
     let result = machine.list(&parsed.body, data);
     let result = result.and_then(|_| match machine.output {
         Output::Text(buffer) => Ok(buffer.text),
@@ -82,6 +83,7 @@ impl Operands<'_> {
 /// The state of an execution. An error ends the execution, so `name` and `line` then show where it occurred.
 struct Machine<'a> {
     parsed: &'a Parsed,
+    root: &'a Value,
     environment: &'a Environment<'a>,
     budget: &'a Budget,
     patterns: Patterns,
@@ -267,7 +269,7 @@ impl<'a> Machine<'a> {
     }
 
     fn call<'c>(&'c self, arguments: &'c [Value]) -> Call<'c> {
-        Call { arguments, budget: self.budget, environment: self.environment, patterns: &self.patterns }
+        Call { arguments, root: self.root, budget: self.budget, environment: self.environment, patterns: &self.patterns }
     }
 
     /// Calls a method, or else reads a field or a key.

@@ -68,6 +68,7 @@ pub(super) const PROMETHEUS: &[Function] = &[
 
 pub(super) const ALERTMANAGER: &[Function] = &[
     ("title", 1, 1, |call| call.string(title(call.text(0)?, true))),
+    ("routeLabels", 1, 1, |call| Ok(call.root.get("RouteLabels").get(call.text(0)?))),
     ("trimSpace", 1, 1, |call| call.string(call.text(0)?.trim())),
     ("join", 2, 2, |call| join(call, call.list(1, ListKind::Strings)?, call.text(0)?)),
     ("safeUrl", 1, 1, |call| Ok(Value(Kind::Safe(SafeKind::Url, call.text(0)?.into())))),

@@ -20,7 +20,9 @@ pub(super) fn write(out: &mut Buffer<'_>, value: &Value) -> Result<()> {
         }
         Kind::Map(map) => {
             out.push("{")?;
-            out.join(&map.entries, ",", |out, (key, value)| {
+            let is_empty = |value: &Value| matches!(&value.0, Kind::Map(labels) if labels.entries.is_empty());
+            let is_omitted = |key: &str, value| matches!((map.kind, key), (MapKind::Data, "RouteLabels")) && is_empty(value);
+            out.join(map.entries.iter().filter(|(key, value)| !is_omitted(key, value)), ",", |out, (key, value)| {
                 match (map.kind, &**key) {
                     (MapKind::Data, "NotificationReason") => write_text(out, "notification_reason"),
                     (MapKind::Data | MapKind::Alert, _) => write_text(out, &(key[..1].to_ascii_lowercase() + &key[1..])),

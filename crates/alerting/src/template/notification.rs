@@ -73,6 +73,9 @@ pub struct Data {
     pub common_labels: KeyValues,
     /// The annotations that all alerts have.
     pub common_annotations: KeyValues,
+    /// The labels of the route. They are templates until the notification is rendered.
+    #[serde(skip_serializing_if = "KeyValues::is_empty")]
+    pub route_labels: KeyValues,
     /// The address of the Alertmanager.
     #[serde(rename = "externalURL")]
     pub external_url: String,
@@ -94,6 +97,7 @@ impl Data {
             group_labels,
             common_labels: common(|alert| &alert.labels),
             common_annotations: common(|alert| &alert.annotations),
+            route_labels: KeyValues::new(),
             external_url: external_url.to_owned(),
             alerts,
         }
@@ -110,6 +114,7 @@ impl Data {
             ("GroupLabels", key_values(&self.group_labels)),
             ("CommonLabels", key_values(&self.common_labels)),
             ("CommonAnnotations", key_values(&self.common_annotations)),
+            ("RouteLabels", key_values(&self.route_labels)),
             ("ExternalURL", self.external_url.as_str().into()),
         ];
         Value::record(MapKind::Data, fields)

@@ -55,6 +55,17 @@ groups:
     annotations:
       summary: Replicas on {{ $labels.instance }} know no leader.
       runbook: docs/operate/runbooks.md#flotillareplicawithoutleader
+  # The duties that are left out have alerts with names of their own.
+  - alert: FlotillaWorkOverdue
+    expr: |
+      max by (cluster, namespace, job, workspace, duty) (
+        flotilla_overdue_seconds{state="late", duty!~"forwarding|backups|cooling"} or flotilla_overdue_seconds{state="dropped", duty="alerts"}
+      )
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: Work of the duty {{ $labels.duty }} is overdue or was dropped in workspace {{ $labels.workspace }}.
+      runbook: docs/operate/runbooks.md#flotillaworkoverdue
   - alert: FlotillaDiskLow
     expr: flotilla_disk_free_bytes < 3 * flotilla_disk_reserve_bytes
     for: 2m
@@ -268,7 +279,7 @@ groups:
       summary: The cold tier does not move days or remove objects. The problem has the kind {{ $labels.kind }}.
       runbook: docs/operate/runbooks.md#flotillacoldtierstalled
   - alert: FlotillaForwardingBehind
-    expr: max by (cluster, namespace, job, workspace, remote_name) (flotilla_forward_lag_seconds) > 300
+    expr: max by (cluster, namespace, job, workspace, remote_name) (flotilla_overdue_seconds{duty="forwarding"}) > 300
     for: 5m
     labels: {severity: warning}
     annotations:
@@ -308,9 +319,8 @@ groups:
   - alert: FlotillaBackupTooOld
     expr: |
       max by (cluster, namespace, job) (
-        flotilla_backup_age_seconds or (time() - process_start_time_seconds and flotilla_backup_interval_seconds > 0)
+        flotilla_overdue_seconds{duty="backups"} or (flotilla_backup_age_seconds > 2 * 86400 + 3600 and flotilla_backup_interval_seconds == 0)
       )
-      > 3600 + 2 * max by (cluster, namespace, job) (flotilla_backup_interval_seconds > 0 or flotilla_backup_interval_seconds + 86400)
     for: 10m
     labels: {severity: warning}
     annotations:

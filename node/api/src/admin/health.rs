@@ -10,6 +10,7 @@
 //! | `layout` | The zones whose failure takes a majority |
 //! | `observe` | The inputs of the verdict, including the warnings |
 //! | `refusals` | Who is refused for lack of a shared resource, and why |
+//! | `overdue` | The duties that are overdue |
 //! | `assess` | The verdict, as a pure function of these inputs |
 //! | `problem` | The kinds of problems, their runbooks, and their JSON form |
 
@@ -19,6 +20,7 @@ mod key_files;
 mod layout;
 mod monitor;
 mod observe;
+mod overdue;
 mod problem;
 mod refusals;
 #[cfg(test)]

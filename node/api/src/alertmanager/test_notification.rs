@@ -31,10 +31,11 @@ pub(super) async fn post(node: &ApiHandle, workspace: &str, params: &Params) -> 
         Ok(results) => results,
         Err(error) => return Ok(refusal(&error)),
     };
-    let describe = |TestResult { integration, error }: &TestResult| Delivery {
+    let describe = |TestResult { integration, error, warnings }: &TestResult| Delivery {
         name: integration.clone(),
         status: if error.is_none() { Delivery::DELIVERED } else { "failed" }.to_owned(),
         error: error.clone(),
+        warnings: warnings.iter().map(ToString::to_string).collect(),
     };
     let body = json!(ReceiverTest { receiver: receiver.to_owned(), integrations: results.iter().map(describe).collect() });
     let status = if results.iter().all(|result| result.error.is_none()) { StatusCode::OK } else { StatusCode::MULTI_STATUS };

@@ -100,6 +100,9 @@ pub struct Delivery {
     /// Why it failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// What the delivered notification lacks, such as an invalid attribute.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl Delivery {

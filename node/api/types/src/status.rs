@@ -154,6 +154,9 @@ pub struct Problem {
     pub workspace_count: usize,
     /// The page and section of the runbook.
     pub runbook: String,
+    /// The duty that is overdue, such as `cooling`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duty: Option<String>,
     /// The series that are refused, if the problem concerns only some and the caller may read them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub series: Option<RefusedSeries>,

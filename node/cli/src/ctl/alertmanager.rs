@@ -105,9 +105,10 @@ async fn test(caller: &Caller, workspace: &str, receiver: &str, labels: &[String
     query.push(("receiver", receiver.to_owned()));
     let body = super::alerts::call(caller, Method::POST, workspace, "receivers/test", &query).await?;
     let results = decode::<ReceiverTest>(&body)?.integrations;
-    let line = |Delivery { name, status, error }: &Delivery| match error {
-        Some(error) => format!("{name}: {status}: {error}"),
-        None => format!("{name}: {status}"),
+    let line = |Delivery { name, status, error, warnings }: &Delivery| {
+        let remarks =
+            error.iter().map(|error| format!(": {error}")).chain(warnings.iter().map(|warning| format!("\n  warning: {warning}")));
+        format!("{name}: {status}{}", remarks.collect::<String>())
     };
     let report = if is_json { body.to_string() } else { results.iter().map(line).collect::<Vec<_>>().join("\n") };
     let failed = results.iter().filter(|result| result.status != Delivery::DELIVERED).count();

@@ -2,8 +2,9 @@
 
 use crate::forget::EXPIRED_AT_ONCE_MAX;
 use cluster::ClusterHandle;
+use cluster::duty::{Duty, HOUR, Work};
 use meta::MetaState;
-use meta::backup::{Catalog, Failures, LOWERED_RETENTION_HOLD_MS, StoredBackup};
+use meta::backup::{Catalog, Failures, JobState, LOWERED_RETENTION_HOLD_MS, StoredBackup, Task};
 use model::Timestamp;
 use model::time::format_time;
 
@@ -19,6 +20,22 @@ pub(crate) fn damaged(catalog: &Catalog) -> impl DoubleEndedIterator<Item = &Str
 /// The kinds of jobs that only the catalog counts, with their failures.
 pub(crate) fn failures(catalog: &Catalog) -> [(&'static str, &Failures); 2] {
     [("verify", &catalog.verify), ("forget", &catalog.forget)]
+}
+
+/// Returns the next scheduled backup, and the job that is running.
+#[must_use]
+pub fn unfinished(node: &ClusterHandle) -> Vec<Work> {
+    let (meta, config) = (node.meta().get(), &node.config().backup);
+    let running = meta.backup.jobs.iter().find(|job| job.state == JobState::Running);
+    let job = running.map(|job| Work::waiting(Duty::Backups, format!("the job {}", job.id), HOUR * 2).at(job.updated_ms.unsigned_abs()));
+    let scheduled = config.interval.filter(|_| config.store.location.is_some()).and_then(|interval| {
+        let first = running.filter(|job| meta.backup.jobs.len() == 1 && matches!(job.task, Task::Create { workspace: None, .. }));
+        let since_ms = meta.backup.last_good.map(|(started_ms, _)| started_ms).or(first.map(|job| job.started_ms));
+        let since_ms = since_ms.or_else(|| meta.workspaces.values().map(|workspace| workspace.created_ms).min())?;
+        let due_ms = since_ms.saturating_add(model::time::millis(interval));
+        Some(Work::due(Duty::Backups, "a good backup of the cluster", due_ms, interval.saturating_add(HOUR)))
+    });
+    scheduled.into_iter().chain(job).collect()
 }
 
 /// Returns the warnings for the cluster status. A node without a backup store has none.

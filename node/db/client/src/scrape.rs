@@ -9,6 +9,7 @@ use scrape_config::job::Job;
 use scrape_config::result::{Attempt, FamilyMetadata};
 use serde::{Deserialize, Serialize};
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::sync::Arc;
 use tsdb::error::Unreadable;
@@ -31,6 +32,9 @@ pub trait ScrapeWriter: Debug + Send + Sync {
 pub trait ScrapeQueues: Debug + Send + Sync {
     /// Writes those of a workspace now. Completes when each has had one attempt, or cannot have one yet. The caller must limit the wait.
     fn flush<'a>(&'a self, workspace: &'a str) -> BoxFuture<'a, ()>;
+    /// Returns the [keys](crate::TargetScope::key) of the targets of a workspace for which no node has older samples to write: a scrape
+    /// from `since_ms` on is stored, or they are gone. It is empty if a node cannot tell. The caller must lead the workspace.
+    fn settled<'a>(&'a self, workspace: &'a str, since_ms: i64) -> BoxFuture<'a, BTreeSet<u64>>;
 }
 
 /// The sample rules of a job.
@@ -89,7 +93,30 @@ pub trait ScrapeBatch: Any + Debug + Send + Sync {
     fn encode(&self) -> Vec<u8>;
     /// Writes it, and then `later` batches of the same target, together where that is possible. A sample for a slot that another node has
     /// written is not an error.
-    fn write<'a>(&'a self, workspace: &'a Arc<Workspace>, later: &'a [&'a dyn ScrapeBatch]) -> BoxFuture<'a, Result<(), WriteFailure>>;
+    fn write<'a>(
+        &'a self,
+        workspace: &'a Arc<Workspace>,
+        later: &'a [&'a dyn ScrapeBatch],
+        rate_use: RateUse,
+    ) -> BoxFuture<'a, Result<(), WriteFailure>>;
+    /// Whether it has a sample of `up` that is not stored.
+    fn lacks_up(&self) -> bool;
+    /// Writes that sample ahead of the others, regardless of the ingestion rate. Returns whether the result is final.
+    fn write_up<'a>(&'a self, workspace: &'a Arc<Workspace>) -> BoxFuture<'a, bool>;
+    /// Whether an unfinished write has stored a part of its body.
+    fn is_begun(&self) -> bool;
+}
+
+/// How a write uses the ingestion rate of its workspace.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RateUse {
+    /// It gets what is left.
+    #[default]
+    Plain,
+    /// It may borrow as rules do, so the plain writes cannot crowd it out.
+    Borrowing,
+    /// It is not charged.
+    Free,
 }
 
 /// The samples of an encoded batch that are wanted.

@@ -9,7 +9,7 @@ use crate::ClusterHandle;
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Level, Metadata, Recorder, SharedString, Unit};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 use parking_lot::RwLock;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -20,7 +20,7 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// The `workspace` of summed series. It is no valid ID, and rules that select `workspace!=""` keep working.
 pub const ALL_WORKSPACES: &str = "(all)";
 /// The labels that summed series keep. Their values come from the code, and not from users.
-const KEPT_IN_SUMS: [&str; 5] = ["direction", "integration", "reason", "state", "status"];
+const KEPT_IN_SUMS: [&str; 6] = ["direction", "duty", "integration", "reason", "state", "status"];
 
 /// How much the metrics tell about workspaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,6 +112,17 @@ impl Exposition {
         self.0.exporter.handle().render() + &formatter.handle().render()
     }
 
+    /// Returns the sum of a counter in each workspace in which it is above 0.
+    pub(crate) fn counts(&self, name: &str) -> BTreeMap<String, u64> {
+        let mut counts = BTreeMap::new();
+        for (key, value) in self.0.counters.0.read().iter().filter(|(key, _)| key.name() == name) {
+            if let (Some(workspace), count @ 1..) = (workspace_of(key), value.load(Ordering::Relaxed)) {
+                *counts.entry(workspace.to_owned()).or_default() += count;
+            }
+        }
+        counts
+    }
+
     /// Removes the series of a workspace that have all of these labels.
     pub fn remove(&self, labels: &[metrics::Label]) {
         self.remove_if(|key| labels.iter().all(|label| key.labels().any(|own| own == label)));
@@ -179,7 +190,7 @@ pub async fn run(node: Arc<ClusterHandle>) {
         tokio::time::sleep(UPKEEP_INTERVAL).await;
         node.publish_traffic();
         if let Some(exposition) = node.exposition() {
-            exposition.upkeep(|id| node.meta().workspace(id).is_some());
+            exposition.upkeep(|id| id == model::WorkspaceId::SYSTEM || node.meta().workspace(id).is_some());
         }
     }
 }

@@ -5,6 +5,7 @@ use crate::agreement::{self, SettingHashes};
 use crate::copies::Copies;
 use crate::disk::DiskState;
 use crate::duplicates::Processes;
+use crate::duty::Duties;
 use crate::exposition::Exposition;
 use crate::health::HealthObservations;
 use crate::identity::Identity;
@@ -85,6 +86,7 @@ pub struct ClusterHandle {
     /// The monotonic time at which a request last ended for lack of a majority.
     gave_up_at: Mutex<Option<Duration>>,
     disk_state: Arc<DiskState>,
+    duties: Duties,
 }
 
 impl ClusterHandle {
@@ -114,6 +116,7 @@ impl ClusterHandle {
             observations: RwLock::default(),
             gave_up_at: Mutex::default(),
             disk_state: Arc::new(DiskState::new(reserve_spent)),
+            duties: Duties::default(),
             config,
             clock,
             identity: RwLock::new(identity),
@@ -316,6 +319,12 @@ impl ClusterHandle {
     #[must_use]
     pub fn disk_state(&self) -> &Arc<DiskState> {
         &self.disk_state
+    }
+
+    /// Which of its duties are overdue.
+    #[must_use]
+    pub fn duties(&self) -> &Duties {
+        &self.duties
     }
 
     /// The process's metrics in the text format; none if another recorder takes them.

@@ -7,6 +7,7 @@ pub mod contents;
 pub mod copies;
 pub mod disk;
 pub mod duplicates;
+pub mod duty;
 pub mod egress;
 pub mod exposition;
 pub mod fence;

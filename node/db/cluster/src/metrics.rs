@@ -1,10 +1,11 @@
 //! This crate's metrics: their names, their help texts, and typed functions that update them.
 
 use crate::health::Report;
-use metrics::{counter, describe_counter, describe_gauge, gauge};
+use metrics::{Label, counter, describe_counter, describe_gauge, gauge};
 use raft::transport::Exchanged;
 
 const HALTED_REPLICAS: &str = "flotilla_halted_replicas";
+const OVERDUE: &str = "flotilla_overdue_seconds";
 const PEER_RECEIVED_BYTES: &str = "flotilla_peer_received_bytes_total";
 const PEER_SENT_BYTES: &str = "flotilla_peer_sent_bytes_total";
 const PROGRESS_DELAY: &str = "flotilla_progress_delay_seconds";
@@ -17,6 +18,10 @@ const UNAVAILABLE_REPLICAS: &str = "flotilla_cluster_unavailable_replicas";
 /// Registers the help texts with the recorder.
 pub fn describe() {
     describe_gauge!(HALTED_REPLICAS, "Replicas on this node that halted because this binary cannot read their format. Should be 0.");
+    describe_gauge!(
+        OVERDUE,
+        "For each `duty` that is overdue on this node, the time since its oldest work became due. `state` is `late`, `dropped` or `failing`."
+    );
     describe_counter!(PEER_RECEIVED_BYTES, "Bytes received from other nodes, by `peer_zone`.");
     describe_counter!(PEER_SENT_BYTES, "Bytes sent to other nodes, by `peer_zone`.");
     describe_gauge!(PROGRESS_DELAY, "How long the work of this node waits, by `stage`: `disk`, `apply`, `cpu`, `network` or `commit`.");
@@ -31,6 +36,15 @@ pub fn describe() {
 /// Sets the number of replicas that have stopped alone.
 pub fn set_halted_replicas(replicas: usize) {
     gauge!(HALTED_REPLICAS).set(replicas as f64);
+}
+
+pub(crate) fn overdue_labels(duty: &'static str, state: &'static str, workspace: &str, destination: Option<&str>) -> Vec<Label> {
+    let always = [Label::new("workspace", workspace.to_owned()), Label::new("duty", duty), Label::new("state", state)];
+    always.into_iter().chain(destination.map(|name| Label::new("remote_name", name.to_owned()))).collect()
+}
+
+pub(crate) fn set_overdue(labels: Vec<Label>, age_ms: i64) {
+    gauge!(OVERDUE, labels).set(age_ms as f64 / 1e3);
 }
 
 /// Counts bytes exchanged with a node in `zone`.

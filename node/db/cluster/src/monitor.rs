@@ -82,6 +82,7 @@ impl ClusterHandle {
             lacks_time: time.is_err(),
             has_wrong_key: health.has_wrong_key(),
             is_clock_off: matches!(time, Err(NoTime::ClockOff { .. } | NoTime::Split { .. })),
+            overdue: self.duties().report(),
             ..health.seen.findings.clone()
         }
     }

@@ -28,6 +28,8 @@ pub trait ControlReplicas: Debug + Send + Sync {
     fn opener(&self) -> ControlMachines;
     /// Writes checkpoints when they are due. Runs until dropped.
     fn run_checkpoints(self: Arc<Self>, node: Arc<ClusterHandle>) -> BoxFuture<'static, ()>;
+    /// Returns the groups whose checkpoint is due.
+    fn due_checkpoints(&self, node: &ClusterHandle) -> Vec<ShardId>;
     /// Writes a checkpoint of every replica that has changed, so that the next start has nothing to replay.
     fn checkpoint_all<'a>(&'a self, node: &'a ClusterHandle) -> BoxFuture<'a, ()>;
     /// Writes the checkpoint of one replica, even if nothing has changed. Returns `false` if it is not open, or the write has failed.
@@ -50,6 +52,10 @@ impl<S: State> ControlReplicas for Machines<S> {
                 }
             }
         })
+    }
+
+    fn due_checkpoints(&self, node: &ClusterHandle) -> Vec<ShardId> {
+        replicas(node, self).into_iter().filter(|(_, machine)| machine.wants_checkpoint()).map(|(group, _)| group.shard()).collect()
     }
 
     fn checkpoint_all<'a>(&'a self, node: &'a ClusterHandle) -> BoxFuture<'a, ()> {

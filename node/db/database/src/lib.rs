@@ -15,6 +15,7 @@ mod write;
 
 pub use open::{OpenError, open, open_meta};
 
+use cluster::duty::{Duty, HOUR, Probe, Work};
 use cluster::{ClusterHandle, copies, watch};
 use control_groups::ControlReplicas;
 use ingest::{IngestHandle, self_metrics, usage_report};
@@ -45,6 +46,17 @@ pub struct Database {
 }
 
 impl Database {
+    /// Returns the probes for the duties of the database.
+    #[must_use]
+    pub fn probes(self: &Arc<Self>) -> Vec<Probe> {
+        let checkpoints = |db: &Self| {
+            let due = db.control_replicas.due_checkpoints(&db.cluster).into_iter();
+            due.map(|group| Work::waiting(Duty::Checkpoints, format!("the checkpoint of control group {group}"), HOUR)).collect()
+        };
+        let of_layers = storage::unfinished::probes(&self.storage).into_iter().chain(placement::unfinished::probes(&self.placement));
+        of_layers.chain([Probe::blocking(self, checkpoints)]).collect()
+    }
+
     /// Starts the background tasks.
     pub fn spawn_tasks(&self) {
         let tasks = self.cluster.tasks();

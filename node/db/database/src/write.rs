@@ -4,10 +4,12 @@ use crate::Database;
 use base::scope::Scope;
 use db_client::Workspace;
 use db_client::import_summary::Summary;
-use db_client::scrape::{CompiledJob, RecordedScrape, ReportSeries, SampleSelection, ScrapeBatch, ScrapeLimit, ScrapeWriter, TargetWriter};
+use db_client::scrape::{
+    CompiledJob, RateUse, RecordedScrape, ReportSeries, SampleSelection, ScrapeBatch, ScrapeLimit, ScrapeWriter, TargetWriter,
+};
 use db_client::write::{RuleSample, SampleWriter, Series, WriteFailure, WriteFailureKind};
 use futures::future::BoxFuture;
-use ingest::scrape::{Batch, BodyError, JobRules, TargetSeries, write_batches};
+use ingest::scrape::{Batch, BodyError, JobRules, TargetSeries, write_batches, write_up};
 use ingest::write::{Source, WriteError};
 use ingest::{IngestHandle, import};
 use relabel::RulesError;
@@ -128,9 +130,26 @@ impl ScrapeBatch for WithIngest<Arc<Batch>> {
         self.value.encode()
     }
 
-    fn write<'a>(&'a self, workspace: &'a Arc<Workspace>, later: &'a [&'a dyn ScrapeBatch]) -> BoxFuture<'a, Result<(), WriteFailure>> {
+    fn lacks_up(&self) -> bool {
+        self.value.lacks_up()
+    }
+
+    fn write_up<'a>(&'a self, workspace: &'a Arc<Workspace>) -> BoxFuture<'a, bool> {
+        Box::pin(write_up(&self.ingest, workspace, &self.value))
+    }
+
+    fn is_begun(&self) -> bool {
+        self.value.is_begun()
+    }
+
+    fn write<'a>(
+        &'a self,
+        workspace: &'a Arc<Workspace>,
+        later: &'a [&'a dyn ScrapeBatch],
+        rate_use: RateUse,
+    ) -> BoxFuture<'a, Result<(), WriteFailure>> {
         let later = later.iter().map(|batch| (*batch as &dyn Any).downcast_ref::<Self>().expect("the batch was made by this database"));
         let batches = Batch::joined(std::iter::once(self).chain(later).map(|batch| &batch.value));
-        Box::pin(async move { write_batches(&self.ingest, workspace, &batches).await.map(drop).map_err(failure) })
+        Box::pin(async move { write_batches(&self.ingest, workspace, &batches, rate_use).await.map(drop).map_err(failure) })
     }
 }

@@ -39,7 +39,7 @@ pub(crate) use catalog::Fate;
 pub use error::BodyError;
 pub(crate) use label_store::LabelReader;
 pub use resolve::WorkspaceRules;
-pub use slice::{BatchSlice, write_batches};
+pub use slice::{BatchSlice, write_batches, write_up};
 
 use crate::IngestHandle;
 use crate::admit::AdmitLimits;

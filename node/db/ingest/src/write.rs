@@ -34,6 +34,7 @@ use base::scope::Scope;
 use base::span;
 use bytes::Bytes;
 use cluster::view::Workspace;
+use db_client::scrape::RateUse;
 use futures::future::BoxFuture;
 use limits::leases::{self, Metered};
 use memory::SplitBudget;
@@ -84,8 +85,13 @@ pub enum Source {
 }
 
 impl Source {
-    fn is_metered(&self) -> bool {
-        !matches!(self, Self::Internal(_) | Self::StaleMarkers(_))
+    fn rate_use(&self) -> RateUse {
+        match self {
+            Self::RemoteWrite { .. } | Self::Otlp(_) => RateUse::Plain,
+            Self::Rules(_) => RateUse::Borrowing,
+            Self::Internal(_) | Self::StaleMarkers(_) => RateUse::Free,
+            Self::Scrape { slice, .. } => slice.rate_use,
+        }
     }
 
     /// The other sources are small, and never wait for memory.
@@ -334,12 +340,13 @@ impl<'a> WriteContext<'a> {
 
     /// Charges the samples of a metered source to the workspace's ingestion rate.
     async fn charge(&self, split: &SplitRequest) -> Result<(), WriteError> {
-        if !self.source.is_metered() {
-            return Ok(());
-        }
+        let take = match self.source.rate_use() {
+            RateUse::Plain => leases::take,
+            RateUse::Borrowing => leases::take_for_rule,
+            RateUse::Free => return Ok(()),
+        };
         let record = &self.workspace.record;
         let SplitRequest { samples, metadata, .. } = *split;
-        let take = if matches!(self.source, Source::Rules(_)) { leases::take_for_rule } else { leases::take };
         if let Err(retry_after) = take(self.node.limits(), record, Metered::Samples, samples).await {
             self.node.limits().precedence().refused(&record.id);
             self.discard("rate_limited", samples);
@@ -418,7 +425,7 @@ impl<'a> WriteContext<'a> {
         if matches!(self.source, Source::Otlp(_)) {
             outcome.written.rejected = outcome.written.rejected.min(split.points.into());
         }
-        if self.source.is_metered() {
+        if self.source.rate_use() != RateUse::Free {
             self.meter(&split, &outcomes, &mut outcome);
         }
         WriteOutcome { findings: split.findings, ..outcome }

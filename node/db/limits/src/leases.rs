@@ -11,7 +11,8 @@
 //! A node's part is what it let in of late, and no less than an equal one: who is within the rate is not refused because a leader died,
 //! for most senders drop what is answered with 429. All parts together are less than twice the rate.
 //!
-//! Rules may borrow up to one burst from the future. Other requests are refused until that is repaid, so they cannot crowd rules out.
+//! Rules and small scrape jobs may borrow up to one burst from the future. Other requests are refused until that is repaid, so they cannot
+//! crowd those out.
 
 use crate::LimitsHandle;
 use cluster::peers::{header, request};
@@ -47,7 +48,8 @@ pub enum Metered {
 
 impl Metered {
     /// The rate that quotas set, if any.
-    fn rate(self, quotas: &Quotas) -> Option<Rate> {
+    #[must_use]
+    pub fn rate(self, quotas: &Quotas) -> Option<Rate> {
         let (per_second, burst) = match self {
             Self::Samples => (quotas.ingestion_rate, quotas.ingestion_burst_size),
             Self::Queries => (quotas.query_rate, quotas.query_burst_size),
@@ -317,7 +319,7 @@ pub fn take<'a>(node: &'a LimitsHandle, workspace: &'a WorkspaceRecord, of: Mete
     })
 }
 
-/// As [`take`], for the query or the results of a rule, which may borrow.
+/// As [`take`], for the query or the results of a rule, and the scrapes of a small job. They may borrow.
 ///
 /// # Errors
 /// Rules alone exceed the rate: when to come again.

@@ -13,6 +13,7 @@ pub mod planner;
 pub mod recovery;
 pub mod scaler;
 pub mod silence;
+pub mod unfinished;
 pub mod upkeep;
 mod zones;
 

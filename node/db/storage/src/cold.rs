@@ -15,7 +15,7 @@
 //! | [`export`] | Reads a cold day for a backup |
 //! | `health`, `survey`, `rpc` | What nodes tell each other |
 //! | [`admin`] | The status, verification and other requests of operators |
-//! | [`impact`] | The inputs of the verdict on the cluster |
+//! | [`impact`], `unfinished` | The inputs of the verdict on the cluster |
 
 pub mod admin;
 mod blocks;
@@ -41,6 +41,7 @@ mod source;
 mod store;
 mod survey;
 mod thaw;
+pub(crate) mod unfinished;
 mod upload;
 mod work;
 mod worker;

@@ -18,5 +18,6 @@ pub mod remains;
 pub mod removals;
 pub mod retention;
 pub mod shard;
+pub mod unfinished;
 
 pub use handle::{ControlMachines, RewritePermit, StorageHandle, StorageParts};

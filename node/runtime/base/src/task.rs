@@ -6,11 +6,12 @@ mod query_threads;
 pub use panics::{essential, isolated, watch_panics};
 pub use query_threads::Evaluation;
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use query_threads::QueryThreads;
 use std::any::Any;
 use std::future::Future;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
@@ -131,6 +132,7 @@ fn spawn_evaluation(kind: Evaluation, job: Job) -> JoinHandle<Outcome> {
 pub struct Tasks {
     tracker: TaskTracker,
     stop: CancellationToken,
+    withheld: Arc<OnceLock<&'static str>>,
 }
 
 impl Tasks {
@@ -143,7 +145,14 @@ impl Tasks {
 
     /// Not generic, so that the wrappers and tokio's task code are compiled once.
     fn spawn_boxed(&self, name: &'static str, work: BoxFuture<'static, ()>) {
+        let is_withheld = self.withheld.get() == Some(&name);
+        let work = if is_withheld { Box::pin(std::future::pending::<()>().then(|()| work)) } else { work };
         self.tracker.spawn(self.stop.clone().run_until_cancelled_owned(essential(name, work)));
+    }
+
+    /// For tests: the tasks with this name that are spawned from now on hang. Only the first call has an effect.
+    pub fn withhold(&self, name: &'static str) {
+        self.withheld.get_or_init(|| name);
     }
 
     /// Resolves when draining begins.

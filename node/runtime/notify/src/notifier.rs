@@ -237,7 +237,12 @@ impl Notifier {
 }
 
 fn json_message(url: &str, body: String) -> Message {
-    Message { id: String::new(), timeout: None, content: Content::http(&Arc::default(), Protocol::Plain, Request::json(url.into(), body)) }
+    Message {
+        id: String::new(),
+        timeout: None,
+        warnings: Vec::new(),
+        content: Content::http(&Arc::default(), Protocol::Plain, Request::json(url.into(), body)),
+    }
 }
 
 /// Returns the host and port that a message goes to.

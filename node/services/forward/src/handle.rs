@@ -31,17 +31,7 @@ pub(crate) struct Findings {
     /// Why no sender runs.
     pub(crate) error: Option<String>,
     pub(crate) senders: BTreeMap<ShardId, LastError>,
-    pub(crate) is_behind: bool,
     pub(crate) has_loss: bool,
-}
-
-/// The workspaces that have problems in the shards that a node leads.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Troubled {
-    /// A destination is five minutes behind, or one minute with errors.
-    pub behind: Vec<String>,
-    /// A destination has lost samples in the last hour, other than by a seek.
-    pub losses: Vec<String>,
 }
 
 /// Returns the entries of `remote_write` that this node's `prometheus.yml` gives to a workspace.
@@ -86,16 +76,12 @@ impl ForwardHandle {
         }
     }
 
-    /// Returns the workspaces with problems.
+    /// Returns the workspaces in which a destination has lost samples of this node's shards in the last hour, other than by a seek.
     #[must_use]
-    pub fn troubled(&self) -> Troubled {
-        let findings = self.findings.lock();
-        let having = |problem: fn(&Findings) -> bool| {
-            let mut ids: Vec<String> = findings.iter().filter(|(_, found)| problem(found)).map(|((id, _), _)| id.clone()).collect();
-            ids.dedup();
-            ids
-        };
-        Troubled { behind: having(|found| found.is_behind), losses: having(|found| found.has_loss) }
+    pub fn recent_losses(&self) -> Vec<String> {
+        let mut ids: Vec<String> = self.findings.lock().iter().filter(|(_, found)| found.has_loss).map(|((id, _), _)| id.clone()).collect();
+        ids.dedup();
+        ids
     }
 
     /// Sends all further requests to `interceptor`. Only the first call has an effect.

@@ -28,10 +28,12 @@ mod sender;
 mod settings;
 pub mod status;
 mod supervisor;
+mod unfinished;
 
 pub use client::sts_url;
-pub use handle::{FileDestinations, ForwardHandle, Interceptor, Troubled};
+pub use handle::{FileDestinations, ForwardHandle, Interceptor};
 pub use supervisor::run;
+pub use unfinished::unfinished;
 
 /// Marks a request with old samples, which a Flotilla receiver may import.
 pub const BACKLOG_HEADER: &str = "x-flotilla-backlog";

@@ -26,8 +26,6 @@ use tsdb::forward::Cause;
 const POLL: Duration = Duration::from_millis(500);
 /// The pause after a key provider has failed.
 const KEY_PAUSE: Duration = Duration::from_secs(5);
-const BEHIND_MS: i64 = 300_000;
-const BEHIND_WITH_ERRORS_MS: i64 = 60_000;
 const RECENT_LOSS_MS: i64 = 3_600_000;
 
 /// Forwards samples. Runs until dropped, and sleeps while there is no destination.
@@ -158,11 +156,7 @@ impl Task {
         metrics.set_state(now_ms, since_ms, all.iter().filter_map(|progress| progress.newest_ms).max(), loss_ms);
 
         let senders: BTreeMap<_, _> = self.senders.iter().map(|(shard, running)| (*shard, Arc::clone(&running.error))).collect();
-        let is_held = all.iter().any(|progress| progress.held.is_some());
-        let is_failing = is_held || error.is_some() || senders.values().any(|error| error.lock().is_some());
-        let lag_ms_max = if is_failing { BEHIND_WITH_ERRORS_MS } else { BEHIND_MS };
-        let is_behind = since_ms.is_some_and(|since_ms| now_ms - since_ms > lag_ms_max);
         let has_loss = loss_ms.is_some_and(|loss_ms| now_ms - loss_ms < RECENT_LOSS_MS);
-        node.set_findings(&self.key, Some(Findings { url, error: error.map(ToString::to_string), senders, is_behind, has_loss }));
+        node.set_findings(&self.key, Some(Findings { url, error: error.map(ToString::to_string), senders, has_loss }));
     }
 }

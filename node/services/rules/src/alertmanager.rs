@@ -12,7 +12,7 @@
 //! | `throttle` | Pauses the deliveries to a server that limits their rate |
 //! | [`test_notification`] | A notification that a user asks for, to check a receiver |
 //! | `rule_alerts` | The alerts of the workspace's own rules |
-//! | `failures` | Records for the workspace's log |
+//! | `failures`, `unsent` | Records for the workspace's log; the alert that has waited longest |
 
 mod admit;
 pub mod client;
@@ -27,6 +27,7 @@ mod sender;
 mod serve;
 pub mod test_notification;
 mod throttle;
+mod unsent;
 
 pub use alerting::alertmanager::state::{Command, Outcome, State};
 pub use definition::Loaded;
@@ -34,6 +35,7 @@ pub(crate) use dispatcher::run;
 pub(crate) use failures::log_failures;
 pub use rule_alerts::{RuleAlert, RuleTransition, put_rule_alerts, record_rule_transition};
 pub(crate) use serve::serve;
+pub(crate) use unsent::first_unsent;
 
 use crate::group::WorkspaceState;
 use alerting::alertmanager::alert::{AlertError, Fingerprint, LabelSet, PostedAlert};
@@ -42,6 +44,7 @@ use alerting::alertmanager::matchers::MatcherSpec;
 use alerting::alertmanager::silence::{Silence, SilenceError};
 use alerting::alertmanager::state::Attempt;
 use alerting::alertmanager::view::{AlertView, EventFilter, Page};
+use db_client::duty::{self, Duty, Work};
 use model::Timestamp;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -56,6 +59,7 @@ pub struct Volatile {
     /// Held from the check that a large silence fits until it is committed.
     large_silence: tokio::sync::Mutex<()>,
     is_failing: AtomicBool,
+    has_failing_template: AtomicBool,
     compiled_bytes: AtomicUsize,
 }
 
@@ -65,9 +69,14 @@ impl Volatile {
         self.compiled_bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether the definition was invalid or a notification was failing at the last tick of the dispatcher.
-    pub(crate) fn is_failing(&self) -> bool {
-        self.is_failing.load(Ordering::Relaxed)
+    /// Returns the work that fails, if the definition was invalid or a notification was failing at the last tick of the dispatcher.
+    pub(crate) fn failure(&self) -> Option<Work> {
+        self.is_failing.load(Ordering::Relaxed).then(|| Work::in_state(Duty::Alerts, duty::State::Failing, "a notification that fails"))
+    }
+
+    /// Whether a template was failing at that tick.
+    pub(crate) fn has_failing_template(&self) -> bool {
+        self.has_failing_template.load(Ordering::Relaxed)
     }
 }
 

@@ -13,7 +13,7 @@
 //! | `executor`, `queries`, `writer`, `stale` | any node | The evaluation of one slot |
 //! | `restore` | any node | The alerts of a Prometheus that was replaced |
 //! | [`backfill`] | any node | The evaluation of past slots |
-//! | [`status`], `external` | the leader | The health and alerts of rules; sending to external Alertmanagers |
+//! | [`status`], `unfinished`, `external` | the leader | The health and alerts of rules; what is overdue; sending to external Alertmanagers |
 
 pub mod backfill;
 mod cache;
@@ -31,8 +31,10 @@ mod scheduler;
 mod slots;
 mod sources;
 mod stale;
+mod stalled;
 mod state;
 pub mod status;
+mod unfinished;
 mod writer;
 
 pub(crate) use cache::Cache;
@@ -44,7 +46,9 @@ pub use outage::{BacklogTimes, Outage, SampleGap};
 pub(crate) use queries::samples_of;
 pub use scheduler::Volatile;
 pub(crate) use scheduler::run;
+pub(crate) use stalled::StalledAlerts;
 pub(crate) use state::apply;
 pub use state::{Command, Commit, Cursor, Edit, GroupId, Outcome, SharedAlerts, State};
 pub(crate) use status::serve;
 pub use status::{Request, Response};
+pub(crate) use unfinished::unfinished;

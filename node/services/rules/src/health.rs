@@ -1,29 +1,45 @@
-//! Which workspaces fail to evaluate their rules or to deliver their notifications.
+//! What the status says about the rules and the notifications of the workspaces that this node leads.
 
-use crate::RulesHandle;
 use crate::group::Leader;
+use crate::{RulesHandle, alertmanager, evaluator};
+use db_client::duty::{Probe, Work};
 use std::sync::Arc;
 
-/// The IDs of failing workspaces.
-#[derive(Debug)]
-pub struct Failing {
-    /// A rule group cannot complete its slot, or all rules fail.
-    pub rules: Vec<String>,
-    /// A rule is behind, because it waits for samples after an outage.
-    pub waiting_rules: Vec<String>,
-    /// A receiver or an external Alertmanager fails, or the Alertmanager definition is invalid.
-    pub notifications: Vec<String>,
+/// Returns the workspaces in which a rule is behind, because it waits for samples after an outage.
+#[must_use]
+pub fn waiting_workspaces(node: &RulesHandle) -> Vec<String> {
+    workspaces_where(node, |leader| leader.evaluator().is_waiting())
 }
 
-/// Returns the failing workspaces among those that this node leads. Reads only the memory of the leaders.
+/// Returns the workspaces whose notifications have default texts, because templates fail.
 #[must_use]
-pub fn failing_workspaces(node: &RulesHandle) -> Failing {
-    let leaders: Vec<Arc<Leader>> = node.leaders().list();
-    let ids =
-        |fails: fn(&Leader) -> bool| leaders.iter().filter(|leader| fails(leader)).map(|leader| leader.workspace().to_owned()).collect();
-    Failing {
-        rules: ids(|leader| leader.evaluator().is_failing()),
-        waiting_rules: ids(|leader| leader.evaluator().is_waiting()),
-        notifications: ids(|leader| leader.alertmanager().is_failing() || leader.evaluator().is_sending_failing()),
+pub fn workspaces_with_failing_templates(node: &RulesHandle) -> Vec<String> {
+    workspaces_where(node, |leader| leader.alertmanager().has_failing_template())
+}
+
+fn workspaces_where(node: &RulesHandle, holds: fn(&Leader) -> bool) -> Vec<String> {
+    node.leaders().list().iter().filter(|leader| holds(leader)).map(|leader| leader.workspace().to_owned()).collect()
+}
+
+/// Returns the probes of this service.
+#[must_use]
+pub fn probes(node: &Arc<RulesHandle>) -> [Probe; 2] {
+    [Probe::new(Probe::OFTEN, node, slots_and_failures), Probe::new(Probe::SELDOM, node, unsent_alerts)]
+}
+
+async fn slots_and_failures(node: Arc<RulesHandle>) -> Vec<Work> {
+    let mut found = Vec::new();
+    for leader in node.leaders().list() {
+        let all = evaluator::unfinished(&node, &leader).await.into_iter().chain(leader.alertmanager().failure());
+        found.extend(all.map(|work| work.of(leader.workspace())));
     }
+    found
+}
+
+async fn unsent_alerts(node: Arc<RulesHandle>) -> Vec<Work> {
+    let mut found = Vec::new();
+    for leader in node.leaders().list().into_iter().filter(|_| !node.local.is_paused()) {
+        found.extend(alertmanager::first_unsent(&node, &leader).await.map(|work| work.of(leader.workspace())));
+    }
+    found
 }

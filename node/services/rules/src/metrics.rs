@@ -2,7 +2,9 @@
 //!
 //! Those that Prometheus has too have its names. They are labelled by workspace and not by group, so that users cannot add series.
 
+use crate::alertmanager::metrics::UNGROUPED;
 use crate::evaluator::status::RuleStats;
+use db_client::duty::{Duty, Loss};
 use metrics::{Label, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use std::time::Duration;
 
@@ -25,6 +27,13 @@ const DROPPED_ALERTS: &str = "flotilla_rule_dropped_alerts_total";
 const OMITTED_ALERTS: &str = "flotilla_rule_omitted_alerts";
 const ALERT_MEMORY: &str = "flotilla_alert_memory_bytes";
 const ALERT_MEMORY_LIMIT: &str = "flotilla_alert_memory_limit_bytes";
+
+/// The counters of dropped work.
+pub const LOSSES: [Loss; 3] = [
+    Loss { counter: ITERATIONS_MISSED, duty: Duty::Rules, what: "a slot that a rule group has skipped", is_tolerated: true },
+    Loss { counter: DROPPED_ALERTS, duty: Duty::Alerts, what: "an alert of a rule that a limit has dropped", is_tolerated: false },
+    Loss { counter: UNGROUPED, duty: Duty::Alerts, what: "an alert beyond the limit on notification groups", is_tolerated: false },
+];
 
 /// Describes the metrics of this crate.
 pub fn describe() {

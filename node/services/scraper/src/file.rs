@@ -152,6 +152,11 @@ pub fn dropped_alertmanagers(node: &ScraperHandle, workspace: &str) -> BTreeSet<
     if node.local.config().scrape.workspace == workspace { node.files().alertmanagers.borrow().dropped.clone() } else { BTreeSet::new() }
 }
 
+/// Returns an entry of `alerting.alertmanagers` whose alerts reach nobody, because its discovery has found nothing yet.
+pub(crate) fn undiscovered_alertmanagers(node: &ScraperHandle) -> Option<String> {
+    node.files().alertmanagers.borrow().undiscovered.clone()
+}
+
 /// Returns the entries of `remote_write` in this node's file, if they apply to `workspace`.
 #[must_use]
 pub fn destinations(node: &ScraperHandle, workspace: &str) -> Option<Arc<[Destination]>> {

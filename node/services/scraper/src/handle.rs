@@ -3,9 +3,11 @@
 use crate::dashboards;
 use crate::discovery::kubernetes::Watches;
 use crate::file::Files;
+use crate::known_targets::KnownTargets;
 use crate::lists::Lists;
 use crate::monitors::routing;
 use crate::queue::WriteQueue;
+use crate::recall::Memories;
 use crate::scheduler::Scheduler;
 use crate::supervisor::Leaders;
 use db_client::keys::WorkspaceKeys;
@@ -37,6 +39,8 @@ pub struct ScraperHandle {
     pub(crate) lists: Lists,
     pub(crate) scheduler: Scheduler,
     pub(crate) queue: WriteQueue,
+    pub(crate) known_targets: KnownTargets,
+    pub(crate) memories: Memories,
     pub(crate) watches: Watches,
     pub(crate) routing_problems: routing::Problems,
     pub(crate) dashboard_problems: dashboards::Problems,
@@ -70,6 +74,8 @@ impl ScraperHandle {
             lists: Lists::default(),
             scheduler: Scheduler::default(),
             queue: WriteQueue::new(db().shares().scrape_queue, db().clock().monotonic()),
+            known_targets: KnownTargets::default(),
+            memories: Memories::default(),
             watches: Watches::default(),
             routing_problems: routing::Problems::default(),
             dashboard_problems: dashboards::Problems::default(),

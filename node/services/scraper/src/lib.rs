@@ -13,9 +13,12 @@
 //! | `list`, `lists`, `sync`, `rpc` | Those lists, and how they reach all nodes |
 //! | `scheduler` | The owner and the slots of each target, and its scrapes |
 //! | [`queue`] | Samples that wait to be written, in memory and on disk |
+//! | `known_targets` | The targets that were recently listed, also before a restart |
+//! | `recall` | What a node takes from the others while it cannot discover it |
 //! | `hosts` | The targets that stay with one host |
 //! | `routes` | The targets that only other nodes reach |
 //! | [`status`] | The state of pools and targets, gathered from all nodes |
+//! | `unfinished` | The scrapes and the discovery that are due |
 
 pub mod dashboards;
 pub mod definitions;
@@ -23,6 +26,7 @@ pub mod discovery;
 pub mod file;
 mod handle;
 mod hosts;
+mod known_targets;
 mod leader;
 mod list;
 mod lists;
@@ -30,6 +34,7 @@ pub mod metrics;
 pub mod monitors;
 pub mod owned_rules;
 pub mod queue;
+mod recall;
 mod routes;
 mod rpc;
 mod scheduler;
@@ -37,6 +42,8 @@ pub mod scrapers;
 pub mod status;
 mod supervisor;
 mod sync;
+mod unfinished;
 
 pub use handle::ScraperHandle;
 pub use supervisor::{start, stop, warnings};
+pub use unfinished::unfinished;

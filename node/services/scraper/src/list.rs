@@ -9,6 +9,7 @@ pub(crate) mod transfer;
 pub(crate) use alerting::alertmanager::Shared;
 
 use crate::definitions::Pool;
+use db_client::TargetScope;
 use db_client::scrape::CompiledJob;
 use scrape_config::discovery::Discovery;
 use scrape_config::job::Job;
@@ -172,6 +173,11 @@ impl Entry {
     /// The port of the target, if it has a loopback address.
     pub(crate) fn loopback_port(&self) -> Option<u16> {
         *self.loopback_port.get_or_init(|| loopback_port(&self.target.url))
+    }
+
+    /// The key under which alerts wait for its samples.
+    pub(crate) fn scope_key(&self) -> u64 {
+        TargetScope::by_label(|name| self.target.labels.get(name).map(String::as_str)).key()
     }
 
     /// Identifies the target among those of all pools.

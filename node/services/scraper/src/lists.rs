@@ -31,6 +31,12 @@ pub(crate) struct Announcement {
     /// The workspaces whose fast jobs the node has slowed, each with the shortest interval that it uses.
     #[serde(default)]
     pub(crate) floors_ms: BTreeMap<String, i64>,
+    /// The largest pools of each workspace whose samples wait for its ingestion rate.
+    #[serde(default)]
+    pub(crate) delayed_pools: BTreeMap<String, BTreeSet<String>>,
+    /// Those of these workspaces whose targets on the node yield more than its part of that rate.
+    #[serde(default)]
+    pub(crate) over_rate: BTreeSet<String>,
 }
 
 /// The targets that a node cannot connect to, although another node can.
@@ -115,6 +121,17 @@ impl Lists {
 
     pub(crate) fn set_floors(&self, floors_ms: BTreeMap<String, i64>) {
         self.change(|state| std::mem::replace(&mut state.own.floors_ms, floors_ms) != state.own.floors_ms);
+    }
+
+    pub(crate) fn set_delayed_pools(&self, pools: BTreeMap<String, BTreeSet<String>>, over_rate: BTreeSet<String>) {
+        self.change(|state| std::mem::replace(&mut state.own.delayed_pools, pools) != state.own.delayed_pools);
+        self.change(|state| std::mem::replace(&mut state.own.over_rate, over_rate) != state.own.over_rate);
+    }
+
+    /// Whether some node scrapes more for a workspace than its ingestion rate can take.
+    pub(crate) fn is_over_rate(&self, node: &ScraperHandle, workspace: &str) -> bool {
+        let is_own = self.state.lock().own.over_rate.contains(workspace);
+        is_own || self.reachable(node).iter().any(|other| other.over_rate.contains(workspace))
     }
 
     pub(crate) fn spooled_since_ms(&self, workspace: &str) -> Option<i64> {

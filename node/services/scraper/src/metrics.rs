@@ -5,6 +5,8 @@ pub(crate) mod kubernetes;
 pub mod pools;
 pub(crate) mod scrapes;
 
+pub use scrapes::LOSSES;
+
 /// Describes the metrics of this crate.
 pub fn describe() {
     file::describe();

@@ -6,6 +6,7 @@
 //! | `flush` | Writes batches before the tick: for rules, and for subsecond jobs |
 //! | `spool`, `segments`, `segment_file` | Adding to the spool; its order and limits; its files |
 //! | `backfill`, `vacancy` | The task that writes the spool, and which slots it fills |
+//! | `settled` | For which targets no node has samples of an outage left |
 //! | `turn` | Whether the node is cut off, and whether older scrapes go first |
 
 mod backfill;
@@ -13,23 +14,26 @@ mod backlog;
 mod flush;
 mod segment_file;
 mod segments;
+mod settled;
 mod spool;
 mod turn;
 mod vacancy;
 mod writer;
 
 pub(crate) use flush::{flush_after, flush_locally};
+pub(crate) use settled::progress_since;
 pub(crate) use spool::resume;
 pub(crate) use turn::observe_contact;
 
 use crate::{ScraperHandle, metrics};
-use backlog::{Backlog, Waiting};
+use backlog::{Backlog, Queued, Waiting};
 use db_client::Workspace;
 use db_client::scrape::ScrapeBatch;
 use parking_lot::Mutex;
 use segments::{Medium, Segments};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use turn::Interruption;
@@ -37,6 +41,8 @@ use turn::Interruption;
 /// The limits of the pause before a retry. It is short, because it also delays the other targets of the workspace.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(250);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// How long a workspace counts as limited after its ingestion rate has refused a scrape.
+const LIMITED_FOR: Duration = Duration::from_secs(60);
 const DRAIN_POLL: Duration = Duration::from_millis(20);
 /// How long a stopping node waits for its last batches to reach the disk.
 const LAST_SPOOL_MAX: Duration = Duration::from_secs(1);
@@ -49,6 +55,10 @@ pub struct WriteQueue {
     interruption: Mutex<Interruption>,
     /// Set when a stopping node no longer waits for writes.
     is_closing: AtomicBool,
+    /// Whether the spool has the files of earlier processes.
+    has_resumed: AtomicBool,
+    /// When the ingestion rate of each workspace last refused a scrape.
+    limited_at: Mutex<BTreeMap<String, Instant>>,
 }
 
 impl WriteQueue {
@@ -59,34 +69,77 @@ impl WriteQueue {
             spool: Mutex::default(),
             interruption: Mutex::new(Interruption::Start(now)),
             is_closing: AtomicBool::new(false),
+            has_resumed: AtomicBool::new(false),
+            limited_at: Mutex::default(),
         }
+    }
+
+    /// Whether the ingestion rate of a workspace has recently delayed its scrapes.
+    pub(crate) fn is_limited(&self, workspace: &str) -> bool {
+        self.limited_at.lock().get(workspace).is_some_and(|at| at.elapsed() < LIMITED_FOR)
+    }
+
+    fn note_limited(&self, workspace: &str) {
+        let mut limited_at = self.limited_at.lock();
+        limited_at.retain(|_, at| at.elapsed() < LIMITED_FOR);
+        limited_at.insert(workspace.to_owned(), Instant::now());
+    }
+
+    /// Returns the workspaces that have spooled scrapes, each with the number of its oldest segment.
+    pub(crate) fn oldest_segments(&self) -> Vec<(String, u64)> {
+        self.spool.lock().oldest().map(|segment| (segment.header.workspace.clone(), segment.number)).collect()
     }
 }
 
-/// The error of the latest write of a target. Clones share it.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct WriteStatus(Arc<Mutex<Option<String>>>);
+/// What the scheduler and the queue tell each other about the writes of one target.
+#[derive(Debug, Default)]
+pub(crate) struct WriteStatus {
+    /// The error of the latest write.
+    error: Mutex<Option<String>>,
+    /// The newest slot whose write has had a final result.
+    written_ms: AtomicI64,
+    /// Whether its job is small enough to go first while the workspace is limited.
+    pub(crate) is_favoured: AtomicBool,
+}
 
 impl WriteStatus {
     pub(crate) fn error(&self) -> Option<String> {
-        self.0.lock().clone()
+        self.error.lock().clone()
+    }
+
+    pub(crate) fn written_ms(&self) -> i64 {
+        self.written_ms.load(Ordering::Relaxed)
     }
 
     fn set(&self, error: Option<String>) {
-        *self.0.lock() = error;
+        *self.error.lock() = error;
     }
 }
 
 /// One batch of a target.
 #[derive(Debug)]
 pub(crate) struct Write {
-    pub(crate) batch: Box<dyn ScrapeBatch>,
+    pub(crate) batch: Arc<dyn ScrapeBatch>,
     pub(crate) slot_ms: i64,
     /// When the workspace was created. A later one with the same ID does not get the batch.
     pub(crate) created_ms: i64,
-    pub(crate) status: WriteStatus,
+    pub(crate) status: Arc<WriteStatus>,
     /// Whether its target is scraped so often that several of its batches must share a write.
     pub(crate) is_subsecond: bool,
+}
+
+impl Queued for Write {
+    fn slot_ms(&self) -> i64 {
+        self.slot_ms
+    }
+
+    fn is_favoured(&self) -> bool {
+        self.status.is_favoured.load(Ordering::Relaxed)
+    }
+
+    fn is_begun(&self) -> bool {
+        self.batch.is_begun()
+    }
 }
 
 /// Queues a batch and returns at once. The batches of one target are written in order, and are retried after 503 and 429.

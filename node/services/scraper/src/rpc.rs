@@ -2,6 +2,7 @@
 
 use crate::ScraperHandle;
 use crate::lists::Announcement;
+use crate::recall::Topic;
 use crate::routes::{self, TargetKey};
 use crate::status::Filter;
 use bytes::Bytes;
@@ -36,6 +37,10 @@ pub(crate) enum Message {
     Probe(TargetKey, Duration),
     /// Nothing, once the receiver has written its waiting scrapes.
     Flush,
+    /// The `TargetProgress` since this time, if the receiver has no older scrapes to write.
+    Progress(i64),
+    /// The `Knowledge` of the receiver.
+    Recall(Topic),
 }
 
 /// Makes one attempt to send a message to `store`, which may be this node.
@@ -84,6 +89,8 @@ async fn serve(node: &ScraperHandle, workspace: &str, payload: &[u8]) -> Result<
         Message::Outline => reply(lists.get(workspace).map(|list| list.outline())),
         Message::Pieces(wanted) => reply(lists.get(workspace).map(|list| list.reply(wanted)).unwrap_or_default()),
         Message::Probe(target, timeout) => reply(routes::probe(node, workspace, &target, timeout).await),
+        Message::Progress(since_ms) => reply(crate::queue::progress_since(node, workspace, since_ms)),
+        Message::Recall(topic) => reply(node.memories.get(topic, workspace)),
         Message::Report(filter) => reply(crate::supervisor::report(node, workspace, &filter)?),
         Message::Outcomes(filter, from) => reply(node.scheduler.outcomes(workspace, &filter, from)),
     }

@@ -2,6 +2,8 @@
 
 mod contact;
 mod ownership;
+mod progress;
+mod rate;
 mod schedule;
 mod scrapes;
 mod shares;
@@ -66,6 +68,8 @@ struct Plan {
     /// The shortest interval that the workspace's share allows, and the one that the schedule was made with.
     floor_ms: i64,
     planned_floor_ms: i64,
+    /// Whether the ingestion rate delayed its scrapes when the shares were last computed.
+    is_limited: bool,
 }
 
 impl Scheduler {
@@ -167,6 +171,7 @@ impl Ticker {
         if monotonic >= self.shared_at + SHARES_PERIOD {
             self.shared_at = monotonic;
             share_out(node, &mut workspaces);
+            rate::favour_small_jobs(node, &mut workspaces, self.others.len() + 1);
         }
         // A node that is stopping keeps its targets until the others have taken over, and takes none of theirs.
         let (is_fit, is_leaving) = (node.local.is_fit() || self.is_minority, node.lists.is_leaving());
@@ -217,7 +222,7 @@ impl Plan {
     fn new(version: Version, now: Duration) -> Self {
         let any = Version { created_ms: version.created_ms, ..Version::default() };
         let (schedule, owners, fast) = Default::default();
-        Self { schedule, version, owners, required: (any, version, now), fast, floor_ms: 0, planned_floor_ms: 0 }
+        Self { schedule, version, owners, required: (any, version, now), fast, floor_ms: 0, planned_floor_ms: 0, is_limited: false }
     }
 
     fn demands(&self) -> Vec<Demand> {
@@ -271,7 +276,7 @@ impl Plan {
             owned += if is_owned { members.len() } else { 0 };
         }
         let id: Arc<str> = workspace.into();
-        self.schedule.update(now_ms, &listed, |hash| Arc::new(Scraped::new(Arc::clone(&id), list.version.created_ms, hash)));
+        self.schedule.update(now_ms, &listed, |hash| Arc::new(Scraped::new(Arc::clone(&id), list.version.created_ms, hash, now_ms)));
         for (hash, target) in self.schedule.targets(0) {
             if let Some(members) = members.remove(&hash) {
                 target.set_members(members);

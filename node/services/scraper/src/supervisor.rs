@@ -53,6 +53,7 @@ pub fn start(node: &Arc<ScraperHandle>) {
     tasks.spawn("provisioned dashboards", dashboards::run(Arc::clone(node)));
     tasks.spawn("scrape announcements", sync::run_announcer(Arc::clone(node)));
     tasks.spawn("scrape lists", sync::run_fetcher(Arc::clone(node)));
+    tasks.spawn("known targets", crate::known_targets::run(Arc::clone(node)));
     tasks.spawn("routes to targets", routes::run(Arc::clone(node)));
     tasks.spawn("scrape scheduler", scheduler::run(Arc::clone(node)));
 }

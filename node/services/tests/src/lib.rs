@@ -15,6 +15,7 @@ use clap::{Args, FromArgMatches};
 use cluster::identity::{Identity, Membership};
 use cluster::peers::Peers;
 use control_groups::Machines;
+use db_client::duty::{Duty, Work};
 use db_client::query::{Querier, Query, QueryScope};
 use db_client::write::{RuleSample, SampleWriter};
 use db_client::{Metadata, Workspace};
@@ -94,6 +95,12 @@ impl TestNode {
     #[must_use]
     pub fn workspace(&self) -> Arc<Workspace> {
         self.services.db.view().workspace(WORKSPACE).unwrap()
+    }
+
+    /// The overdue work of `duty`, the oldest first.
+    #[must_use]
+    pub fn overdue(&self, duty: Duty) -> Vec<Work> {
+        self.services.db.cluster.duties().overdue().into_iter().map(|overdue| overdue.work).filter(|work| work.duty == duty).collect()
     }
 
     /// Replaces its `prometheus.yml`, which it reads again by itself.

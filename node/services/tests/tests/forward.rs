@@ -24,7 +24,7 @@ use meta::service::ServiceCommand;
 use parking_lot::Mutex;
 use prost::Message;
 use serde_json::{Value, json};
-use service_tests::{TestNode, WORKSPACE, eventually, sample};
+use service_tests::{TestNode, eventually, sample};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -64,6 +64,14 @@ struct Sender {
 }
 
 impl Sender {
+    fn behind(&self) -> Vec<String> {
+        self.node.overdue(db_client::duty::Duty::Forwarding).into_iter().filter_map(|work| work.name).collect()
+    }
+
+    fn is_untroubled(&self) -> bool {
+        self.behind().is_empty() && self.node.services.forward.recent_losses().is_empty()
+    }
+
     /// `answer` also gets the number of earlier requests to the same destination.
     async fn start(flags: &[&str], answer: impl Fn(usize, &Request) -> Response<Bytes> + Send + Sync + 'static) -> Self {
         Self::on(TestNode::start(flags).await, answer)
@@ -174,11 +182,11 @@ async fn c18_an_outage_is_reported_after_a_minute_and_then_each_sample_arrives_o
         sender.node.write((0..6).map(|id| sample("m", &[("id", &id.to_string())], now_ms, 1.0))).await;
         written.extend(vec![("m".to_owned(), now_ms); 6]);
         sleep(Duration::from_secs(11)).await;
-        assert_eq!(sender.node.services.forward.troubled().behind == [WORKSPACE], round >= 5, "in round {round}");
+        assert_eq!(sender.behind() == ["down"], round >= 5, "in round {round}");
     }
     assert_eq!(sender.accepted("down", written.len()).await, written);
     assert_eq!(sender.status("down", |status| status.sent == 48 && status.errors.is_empty()).await.losses, []);
-    eventually("no trouble", async || (sender.node.services.forward.troubled() == Default::default()).then_some(())).await;
+    eventually("no trouble", async || sender.is_untroubled().then_some(())).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -273,7 +281,7 @@ async fn an_entry_that_an_earlier_version_ignored_is_paused_without_trouble_and_
     sleep(Duration::from_secs(400)).await;
     let paused = sender.status("old", |status| status.note.is_some()).await;
     assert_eq!((paused.lag_seconds, paused.errors.len(), sender.requests("old").len()), (Some(0.0), 0, 0));
-    assert_eq!((node.services.forward.troubled(), notes().len()), (forward::Troubled::default(), 1));
+    assert_eq!((sender.is_untroubled(), notes().len()), (true, 1));
 
     sender.change(Command::SetPaused { name: "old".to_owned(), is_paused: false }).await;
     sleep(Duration::from_secs(1)).await;

@@ -2,6 +2,8 @@
 
 #[path = "scraper/fast.rs"]
 mod fast;
+#[path = "scraper/rate.rs"]
+mod rate;
 #[path = "scraper/stalls.rs"]
 mod stalls;
 

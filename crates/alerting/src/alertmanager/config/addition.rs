@@ -52,6 +52,12 @@ impl Addition {
         Ok(Self { text, bytes })
     }
 
+    /// The text from which it was made.
+    #[must_use]
+    pub fn text(&self) -> &Secret {
+        &self.text
+    }
+
     /// An estimate of the memory that it takes in a configuration.
     #[must_use]
     pub fn bytes(&self) -> usize {

@@ -2,10 +2,12 @@
 
 use super::fields::{Budget, Fields};
 use super::{Cause, ConfigError, at};
+use crate::LabelSet;
 use crate::alertmanager::interval::TimeInterval;
 use crate::alertmanager::limits::ROUTES_MAX;
 use crate::alertmanager::matchers::{MatcherSpec, format_list};
 use crate::alertmanager::route::{GroupBy, Route, Settings};
+use crate::receivers::unknown_function;
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use yaml::Node;
@@ -106,11 +108,18 @@ impl Reader<'_> {
             Some(0) => Err(at(fields.line_of(setting), Cause::Zero { setting })),
             duration => Ok(duration),
         };
-        if let Some((entry, _)) = fields.labels("labels", " in route labels")?.first() {
-            self.warnings.push(format!("line {}: the labels of a route are ignored", entry.line));
+        let own = fields.labels("labels", " in route labels")?;
+        for (entry, source) in &own {
+            self.warnings.extend(unknown_function(source).map(|name| format!("line {}: function {name:?} not defined", entry.line)));
+        }
+        let mut labels = inherited.labels;
+        if !own.is_empty() {
+            labels = LabelSet::from_pairs(labels.iter().chain(own.iter().map(|(entry, source)| (&*entry.key, *source))));
+            self.budget.charge(fields.line_of("labels"), labels.bytes())?;
         }
         let undefined = |name: &str| at(fields.line_of("receiver"), Cause::UndefinedReceiver { name: name.to_owned() });
         Ok(Settings {
+            labels,
             group_by: group_by(fields)?.unwrap_or(inherited.group_by),
             group_wait_ms: fields.duration_ms("group_wait")?.unwrap_or(inherited.group_wait_ms),
             group_interval_ms: positive("group_interval")?.unwrap_or(inherited.group_interval_ms),

@@ -52,7 +52,7 @@ impl Delivery {
 
     /// Returns the data for templates. Each alert has the status that it had at the flush.
     #[must_use]
-    pub fn data(&self, external_url: &str) -> Data {
+    pub fn data(&self, config: &Config, external_url: &str) -> Data {
         let convert = |(fingerprint, stored): &(Fingerprint, Shared<StoredAlert>)| {
             let (alert, is_firing) = (&stored.alert, self.notification.firing.contains(fingerprint));
             Alert {
@@ -67,7 +67,8 @@ impl Delivery {
         };
         let mut alerts: Vec<Alert> = self.alerts.iter().map(convert).collect();
         alerts.sort_by(|a, b| notification_order(&a.labels, &b.labels));
-        Data::new(&self.group.receiver, self.group.labels.to_map(), alerts, external_url, self.notification.reason.as_str())
+        let data = Data::new(&self.group.receiver, self.group.labels.to_map(), alerts, external_url, self.notification.reason.as_str());
+        Data { route_labels: config.routes.get(self.route).map(|route| route.settings.labels.to_map()).unwrap_or_default(), ..data }
     }
 
     /// Estimates the memory that rendering it takes.

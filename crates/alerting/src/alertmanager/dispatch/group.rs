@@ -22,6 +22,7 @@ const ADDED_FLUSH_STEP_MS: i64 = 10_000;
 pub(super) struct Flush<'a> {
     pub(super) config: &'a Config,
     pub(super) muter: &'a Muter,
+    pub(super) unconfirmed: &'a BTreeSet<Fingerprint>,
     pub(super) state: &'a State,
     pub(super) now_ms: Timestamp,
 }
@@ -161,7 +162,7 @@ impl Group {
 
     /// Returns the alerts that nothing mutes, and notes those whose cause has changed.
     fn mute<'a>(&mut self, flush: &Flush<'a>, plan: &mut Plan) -> Vec<(Fingerprint, &'a StoredAlert)> {
-        let Flush { config, muter, state, now_ms } = *flush;
+        let Flush { config, muter, state, now_ms, .. } = *flush;
         let intervals = config.muting_intervals(&config.routes[self.route], now_ms);
         let (mut unmuted, mut changes) = (Vec::new(), BTreeMap::<_, BTreeSet<Fingerprint>>::new());
         for (fingerprint, last_cause) in &mut self.alerts {
@@ -208,6 +209,9 @@ impl Group {
         }
         let repeat_before_ms = self.flush_ms?.saturating_sub(route.settings.repeat_interval_ms);
         let reason = reason_to_notify(log.delivered.as_ref(), &firing, &resolved, sends_resolved, repeat_before_ms)?;
+        if reason == Reason::Repeat && firing.is_subset(flush.unconfirmed) {
+            return None;
+        }
         if !sends_resolved {
             resolved.clear();
         }

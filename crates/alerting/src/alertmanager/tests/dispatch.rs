@@ -115,7 +115,7 @@ impl World {
     /// Takes the notifications as `second integration reason +firing -resolved`.
     fn take(&mut self) -> Vec<String> {
         let show = |(time_ms, delivery): (i64, Delivery)| {
-            let data = delivery.data("");
+            let data = delivery.data(&Config::fallback(), "");
             let alerts =
                 data.alerts.iter().map(|alert| format!(" {}{}", if alert.ends_at_ms.is_some() { '-' } else { '+' }, &alert.labels["n"]));
             format!(
@@ -152,7 +152,11 @@ fn an_addition_gets_its_alerts_and_takes_none_from_the_stored_routes() {
     }
     world.run_until(30);
     let show = |(time_ms, delivery): &(i64, Delivery)| {
-        ((time_ms - START) / SECOND, format!("{} {}", delivery.group.receiver, delivery.integration_name), delivery.data("").alerts.len())
+        (
+            (time_ms - START) / SECOND,
+            format!("{} {}", delivery.group.receiver, delivery.integration_name),
+            delivery.data(&Config::fallback(), "").alerts.len(),
+        )
     };
     let expected = [
         (10, "two slack[0]", 1),
@@ -229,6 +233,49 @@ fn a_group_waits_batches_repeats_resolves_and_leaves_nothing_behind() {
     assert_eq!(world.take(), expected);
     assert!(world.state.alerts().is_empty() && world.state.groups().is_empty() && world.dispatcher.groups() == 0);
     assert!(!world.state.has_expired(world.now));
+}
+
+#[test]
+fn only_the_repeats_of_unconfirmed_alerts_are_omitted() {
+    let mut world = World::new();
+    ["n=alone,g=1", "n=beside,g=2", "n=confirmed,g=2"].into_iter().for_each(|alert| world.fire(alert));
+    let unconfirmed = ["n=alone,g=1", "n=beside,g=2"].map(|text| Fingerprint::of(&labels(text)));
+    world.dispatcher.set_unconfirmed(unconfirmed.into());
+    world.run_until(1500);
+    let mut sent = world.take();
+    sent.sort();
+    assert_eq!(
+        sent,
+        ["1350 0 Repeat +beside +confirmed", "30 0 First +alone", "30 0 First +beside +confirmed", "690 0 Repeat +beside +confirmed"]
+    );
+    world.dispatcher.set_unconfirmed(BTreeSet::new());
+    world.run_until(2000);
+    assert_eq!(world.take(), ["1530 0 Repeat +alone"]);
+}
+
+#[test]
+fn an_alert_is_unsent_until_every_integration_has_it_unless_it_is_muted() {
+    let mut world = World::new();
+    world.hanging.push("webhook[1]");
+    ["n=source,g=1", "n=target,g=1", "n=a,to=night", "n=b,to=nobody"].into_iter().for_each(|alert| world.fire(alert));
+    let unsent = |world: &World| world.view(|view| view.first_unsent()).map(|unsent| unsent.alert);
+    assert_eq!(unsent(&world), Some(Fingerprint::of(&labels("n=source,g=1"))));
+    world.run_until(40);
+    assert_eq!(unsent(&world), None);
+    world.fire("n=c,to=two");
+    world.run_until(100);
+    assert_eq!(unsent(&world), Some(Fingerprint::of(&labels("n=c,to=two"))));
+}
+
+#[test]
+fn a_route_inherits_the_labels_that_it_does_not_set() {
+    let config = CONFIG
+        .replace("  receiver: one\n", "  receiver: one\n  labels: {a: x, b: y}\n")
+        .replace("receiver: two}", "receiver: two, labels: {b: z}}");
+    let mut world = World::with(parse(&config).unwrap());
+    world.fire("n=a,to=two");
+    world.run_until(30);
+    assert_eq!(world.sent[0].1.data(&world.config, "").route_labels, labels("a=x,b=z").to_map());
 }
 
 #[test]
@@ -434,7 +481,7 @@ proptest! {
             prop_assert!(!ids.contains(&delivery.notification.id.as_str()), "a repetition follows its original directly");
             ids.push(&delivery.notification.id);
             prop_assert!(!delivery.notification.firing.is_empty() || !believed.is_empty(), "resolved before firing");
-            let alerts = delivery.data("").alerts;
+            let alerts = delivery.data(&Config::fallback(), "").alerts;
             believed = alerts.iter().filter(|alert| alert.ends_at_ms.is_none()).map(|alert| alert.labels["n"].to_owned()).collect();
         }
         prop_assert_eq!(world.sent.len(), ids.len() + lost);

@@ -3,7 +3,7 @@
 //! A template is executed again with less data, so its output keeps its structure, be it HTML, Markdown or JSON. The text itself is cut
 //! only if that is not enough.
 
-use super::{Expander, Notification};
+use super::Expander;
 use crate::receivers::RenderError;
 use crate::receivers::limit::{Limit, Markup};
 use crate::template::Syntax;
@@ -96,7 +96,7 @@ impl Expander<'_> {
     /// Calls `expand` with an expander for the first alerts. Its steps count as this expander's fallback steps.
     fn with_first<T>(&self, count: usize, annotation_bytes_max: usize, expand: impl FnOnce(&Expander<'_>) -> T) -> T {
         let data = first_alerts(self.notification.data, count, annotation_bytes_max);
-        let expander = Expander::new(self.templates, Notification { data: &data, ..self.notification });
+        let expander = self.with_data(&data);
         expander.steps_left.set(self.fallback_steps_left.get());
         expander.fallback_steps_left.set(0);
         let result = expand(&expander);
@@ -119,6 +119,7 @@ pub(super) fn first_alerts(data: &Data, count: usize, annotation_bytes_max: usiz
         group_labels: data.group_labels.clone(),
         common_labels: data.common_labels.clone(),
         common_annotations: cut(&data.common_annotations),
+        route_labels: data.route_labels.clone(),
         external_url: data.external_url.clone(),
     }
 }

@@ -1,5 +1,6 @@
 //! Changes what SNS would reject, and lists the changes in the attribute `modified`, as Amazon Managed Service for Prometheus does.
 
+use crate::receivers::Warning;
 use crate::receivers::render::Fitted;
 use std::collections::BTreeMap;
 
@@ -27,19 +28,27 @@ pub(super) struct Repairs {
 
 impl Repairs {
     /// Keeps the attributes that are valid and fit. `allows_options` admits the reserved names that set options of SMS and push messages.
-    pub(super) fn add_attributes(&mut self, attributes: BTreeMap<String, String>, allows_options: bool) {
+    /// Returns a warning for each of the others.
+    pub(super) fn add_attributes(&mut self, attributes: BTreeMap<String, String>, allows_options: bool) -> Vec<Warning> {
         let (mut invalid, mut too_large) = (0, 0);
-        for (name, value) in attributes {
+        let mut warnings = Vec::new();
+        for (mut name, value) in attributes {
             let is_option = allows_options && ["AWS.SNS.", "AWS.MM."].iter().any(|prefix| name.starts_with(prefix));
             let bytes = name.len() + "String".len() + value.len();
-            if !(is_option || is_attribute_name(&name)) || !is_attribute_value(&value) {
-                invalid += 1;
+            let (count, cause) = if !is_option && !is_attribute_name(&name) {
+                (&mut invalid, "its name is not valid")
+            } else if !is_attribute_value(&value) {
+                (&mut invalid, "its value is empty or has a control character")
             } else if self.attribute_bytes + bytes > ATTRIBUTES_BYTES_MAX {
-                too_large += 1;
+                (&mut too_large, "the attributes exceed 128 KiB")
             } else {
                 self.attribute_bytes += bytes;
                 self.attributes.insert(name, ("String", value));
-            }
+                continue;
+            };
+            *count += 1;
+            name.truncate(name.floor_char_boundary(ATTRIBUTE_NAME_BYTES_MAX));
+            warnings.push(Warning::Attribute { name, cause });
         }
         for (count, cause) in
             [(invalid, "of invalid MessageAttributeKey or MessageAttributeValue"), (too_large, "of the 256 KB size limit")]
@@ -49,6 +58,7 @@ impl Repairs {
                     .push(format!("MessageAttribute: Error - {count} of the message attributes have been removed because {cause}."));
             }
         }
+        warnings
     }
 
     /// Returns a subject that SNS accepts, or `None` for a blank one.

@@ -2,7 +2,7 @@
 
 use super::observe::Observations;
 use super::problem::{Activity, Kind, Problem, SeriesAccess, Verdict, counted, named};
-use super::{agreement, refusals};
+use super::{agreement, overdue, refusals};
 use Activity::{ChangeSettings, EvaluateRules, Notify, Query, Write};
 use api_types::status;
 use base::config::Agreement;
@@ -40,6 +40,11 @@ pub(crate) fn assess(meta: &MetaState, seen: &Observations) -> Assessment {
     let mut problems = outages(meta, seen);
     problems.extend(damage(meta, seen));
     problems.extend(workspace_problems(meta, seen));
+    let templates = reported_workspaces(meta, seen, |health| &health.failing_templates);
+    if !templates.is_empty() {
+        let summary = format!("{} This affects {}.", Kind::TemplatesFailing.description(), named("workspace", &templates));
+        problems.push(Problem::new(Kind::TemplatesFailing, summary).preventing(&[], templates));
+    }
     problems.extend(refusals::problems(meta, seen));
     problems.extend(replication_problems(meta, seen));
     problems.extend(node_problems(meta, seen));
@@ -47,7 +52,7 @@ pub(crate) fn assess(meta: &MetaState, seen: &Observations) -> Assessment {
     let required = seen.differences.iter().filter(|difference| difference.setting.agreement == Agreement::Must);
     problems.extend(required.map(|difference| Problem::new(Kind::SettingsDiffer, agreement::describe(meta, difference))));
     problems.extend(certificate_problems(meta, seen));
-    problems.extend(stuck_changes(meta, seen));
+    problems.extend(overdue::problems(meta, seen));
     problems.extend(backup_problem(meta, seen).map(|summary| Problem::new(Kind::BackupsFailing, summary)));
     if seen.reports.values().any(|health| health.lacks_cold_backups) {
         problems.push(Problem::new(Kind::ColdWithoutBackups, Kind::ColdWithoutBackups.description().to_owned()));
@@ -243,10 +248,7 @@ fn workspace_problems(meta: &MetaState, seen: &Observations) -> impl Iterator<It
         (Kind::RestoreIncomplete, Query, workspaces_where(meta, |workspace| workspace.service.all_gaps().any(is_from_restore))),
         (Kind::RulesPaused, EvaluateRules, workspaces_where(meta, |workspace| workspace.service.are_rules_paused)),
         (Kind::ScrapersPaused, Activity::Scrape, workspaces_where(meta, |one| one.service.scrapers.values().any(|one| one.is_paused))),
-        (Kind::RulesFailing, EvaluateRules, reported(|health| &health.failing_rules)),
         (Kind::RulesWaiting, EvaluateRules, reported(|health| &health.waiting_rules)),
-        (Kind::NotificationsFailing, Notify, reported(|health| &health.failing_notifications)),
-        (Kind::ForwardingBehind, Activity::Forward, reported(|health| &health.forwarding_behind)),
         (Kind::ForwardingLosses, Activity::Forward, reported(|health| &health.forwarding_losses)),
     ];
     found.into_iter().filter(|(.., workspaces)| !workspaces.is_empty()).map(|(kind, activity, workspaces)| Problem {
@@ -343,27 +345,12 @@ fn certificate_problems(meta: &MetaState, seen: &Observations) -> Vec<Problem> {
         .collect()
 }
 
-fn stuck_changes(meta: &MetaState, seen: &Observations) -> impl Iterator<Item = Problem> {
-    let drains = nodes(meta, seen.stalled_drains.iter().filter(|store| meta.stores.get(store).is_some_and(|store| store.is_draining)));
-    let reported = seen.reports.values().flat_map(|health| &health.overdue_changes);
-    let overdue: BTreeSet<&u64> = reported.filter(|shard| meta.changes.contains_key(shard)).collect();
-    let moves = (!overdue.is_empty()).then(|| format!("The replica change is overdue for {}.", named("shard", overdue)));
-    let drains = drains.map(|nodes| format!("The drain of {nodes} moves no replicas."));
-    drains.into_iter().chain(moves).map(|summary| Problem::new(Kind::ChangeStuck, summary))
-}
-
 /// The error of a job needs the permission to list backups, so the summary does not quote it.
 fn backup_problem(meta: &MetaState, seen: &Observations) -> Option<String> {
     let is_finished_backup = |job: &&Job| {
         matches!(job.task, Task::Create { workspace: None, .. }) && matches!(job.state, JobState::Succeeded | JobState::Failed)
     };
     let is_current = |job: &&Job| seen.backup_interval.is_some() || seen.now_ms.saturating_sub(job.updated_ms) < FAILED_BACKUP_MS_MAX;
-    if let Some(job) = meta.backup.jobs.iter().rfind(is_finished_backup).filter(|job| job.state == JobState::Failed).filter(is_current) {
-        return Some(format!("The last backup of the cluster failed at {}.", format_time(job.updated_ms)));
-    }
-    // The same threshold as that of the alert FlotillaBackupTooOld.
-    let age_ms_max = i64::try_from(seen.backup_interval?.as_millis()).unwrap_or(i64::MAX).saturating_mul(2).saturating_add(HOUR_MS);
-    let since_ms = meta.backup.last_good.map(|(started_ms, _)| started_ms);
-    let since_ms = since_ms.or_else(|| meta.workspaces.values().map(|workspace| workspace.created_ms).min())?;
-    (seen.now_ms.saturating_sub(since_ms) > age_ms_max).then(|| format!("The cluster has no good backup since {}.", format_time(since_ms)))
+    let job = meta.backup.jobs.iter().rfind(is_finished_backup).filter(|job| job.state == JobState::Failed).filter(is_current)?;
+    Some(format!("The last backup of the cluster failed at {}.", format_time(job.updated_ms)))
 }

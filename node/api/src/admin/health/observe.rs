@@ -27,8 +27,6 @@ pub(crate) struct Observations {
     pub(crate) reports: BTreeMap<u64, Health>,
     /// The settings in which the reachable nodes differ.
     pub(crate) differences: Vec<SettingDifference>,
-    /// Draining stores whose replicas do not move.
-    pub(crate) stalled_drains: Vec<u64>,
     /// The interval of scheduled backups.
     pub(crate) backup_interval: Option<Duration>,
     /// Why this node is not ready.
@@ -89,7 +87,6 @@ impl Observations {
             unavailable: overview.unavailable(meta).map(|(_, replica, cause)| (replica.replica, cause)).collect(),
             reports,
             differences: cluster::agreement::differences(node.cluster(), meta),
-            stalled_drains: node.monitor().stalled_drains(node.cluster().clock().monotonic()),
             backup_interval: backup.interval.filter(|_| backup.store.location.is_some()),
             not_ready: crate::health::missing(node),
             warnings: warnings(node, meta),

@@ -116,6 +116,7 @@ kinds! {
     RulesFailing = "rules_failing", "flotillarulefailures", "Rule evaluations are failing.";
     RulesWaiting = "rules_waiting", "rules-wait-for-samples", "At least one rule group waits for samples after an outage.";
     NotificationsFailing = "notifications_failing", "flotillanotificationfailures", "Notifications are not being delivered.";
+    TemplatesFailing = "templates_failing", "templates-of-receivers-fail", "A template of a receiver fails, so notifications have the default text.";
     ForwardingBehind = "forwarding_behind", "flotillaforwardingbehind", "A remote write destination is behind.";
     ForwardingLosses = "forwarding_losses", "flotillaforwardinglosses", "A remote write destination has refused or missed samples.";
     SeriesRefused = "series_refused", "new-series-are-refused", "New series are refused for lack of memory.";
@@ -135,6 +136,7 @@ kinds! {
     ClockSkew = "clock_skew", "flotillaclockskew", "A clock is wrong.";
     CertificateUnusable = "certificate_unusable", "flotillacertificateunusable", "A certificate cannot be used.";
     CertificateExpiring = "certificate_expiring", "flotillacertificateexpiring", "A certificate expires soon.";
+    WorkOverdue = "work_overdue", "flotillaworkoverdue", "Recurring work is overdue, or was interrupted.";
     ChangeStuck = "change_stuck", "a-drain-or-move-is-stuck", "A drain or move is stuck.";
     BackupsFailing = "backups_failing", "flotillabackuptooold", "Backups are failing.";
     ColdWithoutBackups = "cold_without_backups", "cold-days-have-no-backups", "The cold store has the only copy of old days, and no backups are scheduled.";
@@ -157,12 +159,26 @@ pub(super) struct Problem {
     pub(super) is_refusal: bool,
     /// The series that are refused. Only those who may read the workspace see them.
     pub(super) series: Option<status::RefusedSeries>,
+    /// The duty that is overdue.
+    pub(super) duty: Option<String>,
+    /// The rule group, receiver, job or destination that its oldest work belongs to. It is shown like `series`.
+    pub(super) name: Option<String>,
 }
 
 impl Problem {
     /// Creates a problem that keeps users from nothing.
     pub(super) const fn new(kind: Kind, summary: String) -> Self {
-        Self { kind, summary, cannot: BTreeSet::new(), workspaces: BTreeSet::new(), is_partial: false, is_refusal: false, series: None }
+        Self {
+            kind,
+            summary,
+            cannot: BTreeSet::new(),
+            workspaces: BTreeSet::new(),
+            is_partial: false,
+            is_refusal: false,
+            series: None,
+            duty: None,
+            name: None,
+        }
     }
 
     pub(super) fn preventing(self, cannot: &[Activity], workspaces: BTreeSet<String>) -> Self {
@@ -177,7 +193,9 @@ impl Problem {
 
     /// Returns the JSON form. `place` names the workspaces in a sentence.
     pub(super) fn shown(&self, place: &str, may_see_series: SeriesAccess<'_>) -> status::Problem {
-        let series = self.series.clone().filter(|_| self.workspaces.iter().all(|id| may_see_series(id)));
+        let may_see = || self.workspaces.iter().all(|id| may_see_series(id));
+        let series = self.series.clone().filter(|_| may_see());
+        let detail = series.as_ref().map(describe).or_else(|| Some(format!("That is {:?}.", self.name.as_ref().filter(|_| may_see())?)));
         let verb = |activity: &Activity| match activity {
             Activity::Query if self.is_partial => "query some past samples".to_owned(),
             Activity::EvaluateRules if self.kind == Kind::RulesWaiting => "get current results from the waiting groups".to_owned(),
@@ -189,7 +207,8 @@ impl Problem {
         let verbs: Vec<String> = self.cannot.iter().map(verb).collect();
         status::Problem {
             kind: self.kind.name().to_owned(),
-            summary: series.as_ref().map_or_else(|| self.summary.clone(), |series| format!("{} {}", self.summary, describe(series))),
+            summary: detail.map_or_else(|| self.summary.clone(), |detail| format!("{} {detail}", self.summary)),
+            duty: self.duty.clone(),
             impact: (!verbs.is_empty()).then(|| format!("Users cannot {} in {place}.", join(&verbs, "or"))),
             cannot: self.cannot.iter().map(|activity| activity.name().to_owned()).collect(),
             workspaces: self.workspaces.iter().take(WORKSPACES_LISTED_MAX).cloned().collect(),

@@ -1,15 +1,15 @@
 use super::assess::{Assessment, assess};
-use super::monitor::{Monitor, is_overdue};
 use super::observe::Observations;
 use super::problem::{Kind, Verdict, WORKSPACES_LISTED_MAX};
 use base::config::settings;
 use cluster::agreement::SettingDifference;
+use cluster::duty::Duty;
 use cluster::health::Unavailability;
 use meta::backup::{Job, JobState, Progress, Task};
 use meta::gap::{Gap, GapCause};
-use meta::state::{ChangeReason, ReplicaChange, ShardRecord};
+use meta::state::ShardRecord;
 use meta::{MetaState, testing};
-use proto::node::{Health, RefusalCause, RefusedSeries, WorkspaceRefusal};
+use proto::node::{Health, OverdueWork, RefusalCause, RefusedSeries, WorkspaceRefusal};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -226,10 +226,7 @@ fn the_problems_of_one_workspace_degrade_the_cluster_and_are_hidden_from_the_oth
     let service = &mut meta.workspaces.get_mut("default").unwrap().service;
     (service.are_rules_paused, service.missing_range) = (true, Some((0, 1)));
     let ids = vec!["default".to_owned(), "deleted".to_owned()];
-    let seen = reporting(
-        &[2],
-        &Health { failing_notifications: ids.clone(), waiting_rules: ids.clone(), failing_rules: ids, ..Health::default() },
-    );
+    let seen = reporting(&[2], &Health { failing_templates: ids.clone(), waiting_rules: ids, ..Health::default() });
     let assessment = assess(&meta, &seen);
     assert_eq!((assessment.verdict, assessment.redundancy), (Verdict::Degraded, "full"));
     assert_eq!(
@@ -237,9 +234,8 @@ fn the_problems_of_one_workspace_degrade_the_cluster_and_are_hidden_from_the_oth
         [
             "A restore has not brought back all samples. Users cannot query some past samples in workspace default.",
             "Rules are paused after a restore. Users cannot evaluate rules in workspace default.",
-            "Rule evaluations are failing. Users cannot evaluate rules in workspace default.",
             "At least one rule group waits for samples after an outage. Users cannot get current results from the waiting groups in workspace default.",
-            "Notifications are not being delivered. Users cannot be notified in workspace default.",
+            "A template of a receiver fails, so notifications have the default text. This affects workspace default.",
         ]
     );
     assert_eq!(assessment.workspace_json("default", &|_| true)["verdict"], "degraded");
@@ -254,29 +250,42 @@ fn a_warning_or_an_unready_node_degrades_the_cluster() {
     assert_eq!(outcome(&cluster(1), &seen), (Verdict::Degraded, vec![Kind::NodeNotReady]));
 }
 
-#[test]
-fn a_drain_is_stuck_while_nothing_moves_and_a_move_once_it_is_overdue() {
-    let (mut meta, monitor) = (cluster(3), Monitor::default());
-    meta.stores.get_mut(&3).unwrap().is_draining = true;
-    let stalled_at = |meta: &MetaState, seconds| {
-        monitor.note_drains(meta, Duration::from_secs(seconds));
-        monitor.stalled_drains(Duration::from_secs(seconds))
-    };
-    assert_eq!([10, 69, 70].map(|seconds| stalled_at(&meta, seconds)), [vec![], vec![], vec![3]]);
-    let seen = Observations { stalled_drains: vec![3], ..Observations::default() };
-    assert_eq!(texts(&assess(&meta, &seen)), ["The drain of node disk-3 moves no replicas."]);
-
-    let seen = reporting(&[1], &Health { overdue_changes: vec![1], ..Health::default() });
-    assert_eq!(outcome(&meta, &seen).0, Verdict::Healthy, "the change has ended since the report");
-    let change = ReplicaChange { shard: 1, add: vec![], remove: vec![], reason: ChangeReason::Drain, began_ms: 0, is_cancelled: false };
-    assert_eq!([0, 100 << 30].map(|bytes| is_overdue(&change, bytes, 2 * HOUR_MS)), [true, false]);
-    meta.changes.insert(1, change);
-    assert!(stalled_at(&meta, 80).is_empty());
-    assert_eq!(texts(&assess(&meta, &seen)), ["The replica change is overdue for shard 1."]);
+fn overdue(duty: &str, workspace: &str, due_ms: i64) -> Health {
+    let (duty, workspaces) = (duty.to_owned(), vec![workspace.to_owned()]);
+    let (what, name, workspace) = ("some work".to_owned(), Some("secret".to_owned()), Some(workspace.to_owned()));
+    Health { overdue: vec![OverdueWork { duty, what, name, workspace, due_ms, workspaces }], ..Health::default() }
 }
 
 #[test]
-fn backups_fail_until_the_next_good_one_and_when_the_schedule_is_behind() {
+fn every_overdue_duty_is_named_with_its_oldest_work() {
+    let meta = cluster(3);
+    for duty in Duty::ALL.iter().map(|duty| duty.name()).chain(["of_a_later_release"]) {
+        let reports = [(1, overdue(duty, "default", 9000)), (2, overdue(duty, "default", 1000)), (3, overdue(duty, "deleted", 0))];
+        let assessment = assess(&meta, &Observations { reports: reports.into(), ..Observations::default() });
+        let [shown] = &assessment.shown_problems(&|_| true)[..] else { panic!("{assessment:?}") };
+        let expected = format!("Node disk-2 reports unfinished work of the duty {duty} in workspace default, since 1970-01-01T00:00:01");
+        assert!(shown.summary.contains(&expected) && shown.summary.ends_with("That is \"secret\"."), "{shown:?}");
+        assert_eq!(
+            (assessment.verdict, shown.duty.as_deref(), &shown.workspaces[..]),
+            (Verdict::Degraded, Some(duty), &["default".into()][..])
+        );
+        assert!(!assessment.shown_problems(&|_| false)[0].summary.contains("secret"));
+        assert_eq!(["default", "system"].map(|id| assessment.workspace_json(id, &|_| true)["verdict"].clone()), ["degraded", "healthy"]);
+        assert!(
+            duty == "of_a_later_release" || include_str!("../../../../../docs/operate/monitoring.md").contains(&format!("| `{duty}` |"))
+        );
+    }
+}
+
+#[test]
+fn late_scrapes_of_a_workspace_at_its_ingestion_rate_degrade_only_that_workspace() {
+    let health = Health { rate_limited: vec!["default".to_owned()], ..overdue("scrapes", "default", 0) };
+    let assessment = assess(&cluster(3), &reporting(&[1], &health));
+    assert_eq!((assessment.verdict, &assessment.workspace_json("default", &|_| true)["verdict"]), (Verdict::Healthy, &json!("degraded")));
+}
+
+#[test]
+fn backups_fail_until_the_next_good_one() {
     let job = |state, workspace: Option<&str>| Job {
         omissions: meta::backup::Omissions::default(),
         id: "j".to_owned(),
@@ -296,12 +305,11 @@ fn backups_fail_until_the_next_good_one_and_when_the_schedule_is_behind() {
         assessment.verdict == Verdict::Degraded
     };
     let mut meta = cluster(1);
-    assert_eq!([fails(&meta, 99, None), fails(&meta, 3, Some(1)), fails(&meta, 4, Some(1))], [false, false, true]);
+    assert!(!fails(&meta, 99, None));
     meta.backup.jobs = vec![job(JobState::Failed, None), job(JobState::Succeeded, Some("default")), job(JobState::Running, None)];
     assert_eq!([fails(&meta, 1, None), fails(&meta, 25, None), fails(&meta, 25, Some(100))], [true, false, true]);
     meta.backup.jobs.push(job(JobState::Succeeded, None));
-    meta.backup.last_good = Some((10 * HOUR_MS, 1));
-    assert_eq!([fails(&meta, 13, Some(1)), fails(&meta, 14, Some(1))], [false, true]);
+    assert!(!fails(&meta, 13, Some(1)));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use db_client::scrape::ReportSeries;
 use model::Timestamp;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use tsdb::record::Value;
 use tsdb::rows::labels_of;
 
@@ -65,6 +65,8 @@ pub struct Batch {
     pub(super) is_spooled: bool,
     /// How many of `rows` an unfinished write has stored.
     pub(super) written_rows: AtomicUsize,
+    /// Whether the first of `reports`, which is `up` unless rules drop that, has been written ahead.
+    pub(super) is_up_written: AtomicBool,
 }
 
 impl Batch {
@@ -109,7 +111,24 @@ impl Batch {
 
     /// Whether [`Self::append`] copies all of it.
     fn is_plain(&self) -> bool {
-        self.metadata.bytes == 0 && !self.is_spooled && self.written_rows.load(Ordering::Relaxed) == 0
+        self.metadata.bytes == 0 && !self.is_spooled && !self.is_begun() && !self.is_up_written.load(Ordering::Relaxed)
+    }
+
+    /// Whether an unfinished write has stored some of its rows.
+    #[must_use]
+    pub fn is_begun(&self) -> bool {
+        self.written_rows.load(Ordering::Relaxed) > 0
+    }
+
+    /// Whether it has a report series, and none is stored.
+    #[must_use]
+    pub fn lacks_up(&self) -> bool {
+        !self.reports.is_empty() && !self.is_begun() && !self.is_up_written.load(Ordering::Relaxed)
+    }
+
+    /// The report series that go with the first slice.
+    pub(crate) fn unwritten_reports(&self) -> &[Row] {
+        &self.reports[usize::from(self.is_up_written.load(Ordering::Relaxed))..]
     }
 
     fn append(&mut self, later: &Self) {

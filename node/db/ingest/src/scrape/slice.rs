@@ -8,7 +8,9 @@ use crate::split::sink::PointExemplar;
 use crate::write::{Accepted, ImportRight, Reservation, Sender, Source, WriteError, write_from};
 use base::scope::Scope;
 use cluster::view::Workspace;
+use db_client::scrape::RateUse;
 use futures::future::BoxFuture;
+use limits::leases::Metered;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,6 +29,7 @@ pub struct BatchSlice {
     bytes: usize,
     /// The same if all have.
     labelled_bytes: usize,
+    pub(crate) rate_use: RateUse,
 }
 
 impl BatchSlice {
@@ -34,30 +37,31 @@ impl BatchSlice {
         if has_all_labels { self.labelled_bytes } else { self.bytes }
     }
 
-    fn is_full(&self) -> bool {
-        self.bytes >= SLICE_BYTES || self.labelled_bytes >= LABELLED_SLICE_BYTES
+    fn is_full(&self, rows_max: usize) -> bool {
+        self.rows.len() >= rows_max || self.bytes >= SLICE_BYTES || self.labelled_bytes >= LABELLED_SLICE_BYTES
     }
 }
 
 impl Batch {
     pub(crate) fn whole(&self) -> BatchSlice {
         let bytes = self.samples() as usize * ROW_BYTES + self.record_bytes() + self.metadata.bytes;
-        BatchSlice { rows: 0..self.rows.len(), bytes: bytes + self.needed_label_bytes, labelled_bytes: bytes + self.row_label_bytes }
+        let labelled_bytes = bytes + self.row_label_bytes;
+        BatchSlice { rows: 0..self.rows.len(), bytes: bytes + self.needed_label_bytes, labelled_bytes, rate_use: RateUse::Plain }
     }
 
     /// Returns the slice that begins at row `start`.
-    pub(super) fn slice_from(&self, start: usize) -> BatchSlice {
+    pub(super) fn slice_from(&self, start: usize, rows_max: usize) -> BatchSlice {
         let whole = self.whole();
-        if start == 0 && !whole.is_full() {
+        if start == 0 && !whole.is_full(rows_max) {
             return whole;
         }
         let metadata_bytes = if start == 0 { self.metadata.bytes } else { 0 };
-        let mut slice = BatchSlice { rows: start..start, bytes: metadata_bytes, labelled_bytes: metadata_bytes };
+        let mut slice = BatchSlice { rows: start..start, bytes: metadata_bytes, labelled_bytes: metadata_bytes, ..whole };
         let mut last_placement = None;
         for row in &self.rows[start..] {
             // The series of a classic histogram share their placement. They stay together, unless they fill a second slice.
             let continues = last_placement == Some(row.series.placement) && slice.labelled_bytes < 2 * LABELLED_SLICE_BYTES;
-            if slice.is_full() && !continues && !slice.rows.is_empty() {
+            if slice.is_full(rows_max) && !continues && !slice.rows.is_empty() {
                 break;
             }
             let bytes = self.unlabelled_bytes(row);
@@ -93,10 +97,13 @@ pub fn write_batches<'a>(
     node: &'a IngestHandle,
     workspace: &'a Arc<Workspace>,
     batches: &'a [Arc<Batch>],
+    rate_use: RateUse,
 ) -> BoxFuture<'a, Result<Accepted, WriteError>> {
     Box::pin(async move {
         let scope = Scope::default();
         let spool = Sender { scope: &scope, is_forwarder: false, import_right: &|| ImportRight::Allowed(Scope::default()) };
+        // A write of more than the burst would leave a debt that nobody can borrow behind.
+        let rows_max = Metered::Samples.rate(&workspace.record.quotas).map_or(usize::MAX, |rate| (rate.burst / 2.0) as usize);
         let mut result = Ok(Accepted::Stored);
         let mut batches = batches.iter().peekable();
         while let Some(&batch) = batches.peek() {
@@ -104,7 +111,7 @@ pub fn write_batches<'a>(
                 batches.next();
                 continue;
             }
-            let slice = batch.slice_from(batch.written_rows.load(Ordering::Relaxed));
+            let slice = BatchSlice { rate_use, ..batch.slice_from(batch.written_rows.load(Ordering::Relaxed), rows_max) };
             let end = slice.rows.end;
             let reservation = Reservation::begin(node, workspace, Traffic::Scrapes).await;
             let source = Source::Scrape { batch: Arc::clone(batch), slice, reservation };
@@ -121,4 +128,14 @@ pub fn write_batches<'a>(
         }
         result
     })
+}
+
+/// Writes the first report series of a batch alone and free of charge. Returns whether the result is final.
+pub async fn write_up(node: &IngestHandle, workspace: &Arc<Workspace>, batch: &Batch) -> bool {
+    let reports = Vec::from_iter(batch.reports.first().cloned());
+    let alone = Batch { reports, labels: batch.labels.clone(), hash_key: batch.hash_key, ..Batch::default() };
+    let result = write_batches(node, workspace, &[Arc::new(alone)], RateUse::Free).await;
+    let is_final = matches!(result, Ok(_) | Err(WriteError::Rejected { .. }));
+    batch.is_up_written.store(is_final && !batch.reports.is_empty(), Ordering::Relaxed);
+    is_final
 }

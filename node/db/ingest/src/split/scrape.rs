@@ -34,7 +34,7 @@ impl Batch {
         if is_first {
             self.add_metadata_and_counts(&mut splitting);
         }
-        let reports = if is_first { self.reports.as_slice() } else { &[] };
+        let reports = if is_first { self.unwritten_reports() } else { &[] };
         let mut labels = LabelReader::new(&self.labels);
         for (row, ordinal) in reports.iter().chain(&self.rows[slice.rows.clone()]).zip(0..) {
             self.add(&mut splitting, &mut labels, ordinal, row, has_all_labels);

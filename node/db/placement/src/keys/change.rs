@@ -184,7 +184,7 @@ pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
 }
 
 /// Workspaces whose newest key is so old.
-fn due(meta: &MetaState, age: Duration, now_ms: i64) -> Vec<String> {
+pub(crate) fn due(meta: &MetaState, age: Duration, now_ms: i64) -> Vec<String> {
     let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
     let is_due = |workspace: &&WorkspaceRecord| {
         (1..KEYS_MAX).contains(&workspace.key_count()) && now_ms.saturating_sub(workspace.key_made_ms()) >= age_ms

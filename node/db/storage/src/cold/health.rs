@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long jobs may fail, and flags differ, before that counts as a problem. A rolling restart usually takes less.
-const GRACE: Duration = Duration::from_secs(15 * 60);
+pub(super) const GRACE: Duration = Duration::from_secs(15 * 60);
 /// How long a new leader may take to learn of damage before the node reports that it does not know.
 const CHECK_GRACE: Duration = Duration::from_secs(5);
 
@@ -112,7 +112,7 @@ pub(crate) fn pause(meta: &MetaState) -> Option<String> {
 /// Updates this node's problems and metrics. `store_failure` is why its last work on the store as a whole failed.
 pub(super) fn assess(node: &StorageHandle, store_failure: Option<&ColdError>) {
     let (mut counts, mut bytes, mut has_cold_days) = ([0; 5], 0, false);
-    let (mut damage, mut stuck, mut unchecked) = (None, None, None);
+    let (mut damage, mut unchecked) = (None, None);
     for local in node.shards().all() {
         let cold = local.shard.cold();
         has_cold_days |= cold.retained().next().is_some();
@@ -128,10 +128,6 @@ pub(super) fn assess(node: &StorageHandle, store_failure: Option<&ColdError>) {
         bytes += cold.retained().map(|day| day.object.bytes).sum::<u64>();
         damage = damage.or_else(|| Some(format!("{} of workspace {}", date(damaged.first()?.object.day), local.workspace)));
         unchecked = unchecked.or_else(|| work.is_unchecked(&cold).then(|| unchecked_text(local.id.0)));
-        let is_lasting = |error: &ColdError| matches!(error, ColdError::Mismatch { .. } | ColdError::NoSpace { .. });
-        let failing = work.failures.iter().find(|(_, failure)| failure.since.elapsed() >= GRACE || is_lasting(&failure.error));
-        stuck =
-            stuck.or_else(|| failing.map(|(kind, failure)| format!("cannot {} in shard {}: {}", kind.action(), local.id, failure.error)));
     }
     for (state, count) in ["cold", "waiting", "thawing", "garbage", "damaged"].into_iter().zip(counts) {
         metrics::set_cold_objects(state, count);
@@ -142,7 +138,7 @@ pub(super) fn assess(node: &StorageHandle, store_failure: Option<&ColdError>) {
         None => has_cold_days.then(|| "days are in the cold store and cannot be read: set --cold.url again".to_owned()),
         Some(_) => store_failure.map(ToString::to_string),
     };
-    let problems = [("store", store), ("damage", damage), ("stuck", stuck), ("flags", lasting_difference(node))];
+    let problems = [("store", store), ("damage", damage), ("flags", lasting_difference(node))];
     problems.iter().for_each(|(kind, problem)| metrics::set_cold_problem(kind, problem.is_some()));
     metrics::set_cold_problem("paused", node.cluster().meta().get().cold_pause().is_some());
     let findings = &node.cold().findings;

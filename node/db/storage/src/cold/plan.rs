@@ -119,7 +119,7 @@ impl Kind {
 /// The ages at which the days of a workspace move. Between them a day stays where it is, so a clock that jumps moves nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Ages {
-    cool_before_ms: Timestamp,
+    pub(super) cool_before_ms: Timestamp,
     thaw_from_ms: Timestamp,
 }
 
@@ -138,14 +138,16 @@ impl Ages {
 
     /// The days that may cool at `now_ms`, without those that a restore has yet to fill: they would have to thaw again. Blocks.
     pub(super) fn days_to_cool(self, local: &LocalShard, workspace: &WorkspaceRecord, now_ms: Timestamp) -> Vec<(Day, DayVersion)> {
-        let is_missing =
-            |day: Day| workspace.service.missing_range.is_some_and(|(first, last)| first <= day.last_ms() && day.first_ms() <= last);
-        local.shard.days_to_cool(self.cool_before_ms, now_ms).into_iter().filter(|(day, _)| !is_missing(*day)).collect()
+        local.shard.days_to_cool(self.cool_before_ms, now_ms).into_iter().filter(|(day, _)| !is_being_restored(workspace, *day)).collect()
     }
 
     pub(super) fn is_recent(self, day: Day) -> bool {
         day.last_ms() >= self.thaw_from_ms
     }
+}
+
+pub(super) fn is_being_restored(workspace: &WorkspaceRecord, day: Day) -> bool {
+    workspace.service.missing_range.is_some_and(|(first, last)| first <= day.last_ms() && day.first_ms() <= last)
 }
 
 /// Returns the most urgent job that is due and not paused after a failure. `led_for` is the age of the term. Blocks.

@@ -23,7 +23,7 @@ const CORES_PER_WRITER: usize = 8;
 /// CPU share below which the node counts as idle.
 const IDLE_SHARE: f64 = 0.2;
 /// Meta entries after which its state is written.
-const META_ENTRIES: u64 = 64;
+pub(crate) const META_ENTRIES: u64 = 64;
 /// Log that all groups of a node keep together at most.
 pub const LOG_BYTES_MAX: u64 = 8 << 30;
 /// Time that each core may have to apply logs again at a start.

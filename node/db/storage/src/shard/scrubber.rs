@@ -1,21 +1,27 @@
 //! Reads all stored parts of this node once in a period, at a steady rate, to find damage before somebody needs them; and those of a replica at
 //! once when a read has met damage there.
 
+mod pass;
+
 use super::LocalShard;
 use crate::{StorageHandle, metrics};
+use base::task;
+use cluster::duty::{Duty, HOUR, Work};
 use futures::future::BoxFuture;
 use model::ShardId;
+use model::time::duration;
+use pass::{PAUSE_MAX, PAUSE_MIN, Pace, Pass};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 use tsdb::error::StoreError;
 use tsdb::shard::{ScrubPlace, Scrubbed};
+use tsdb::store::Day;
 use tsdb::view::ReadError;
 
-/// Shortest and longest pause after a part; the longest also notices new parts of a node that has few.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(600);
+/// A crash repeats at most so much of a pass.
+const STORE_PAUSE: Duration = Duration::from_secs(60);
 /// How often suspicions are looked for.
 const SUSPICION_ROUND: Duration = Duration::from_secs(2);
 /// The rest after following them, in times of what it took: reads may go on meeting damage that no quarantine covers.
@@ -58,7 +64,7 @@ async fn follow_suspicions(node: &Arc<StorageHandle>) {
         suspects.retain(|local| local.suspicion.is_raised.swap(false, Ordering::Relaxed));
         for local in &suspects {
             let mut place = None;
-            while let Some(scrubbed) = next(node, local, place).await {
+            while let Ok(Some(scrubbed)) = next(node, local, place).await {
                 place = Some(scrubbed.place);
             }
         }
@@ -71,46 +77,90 @@ async fn follow_suspicions(node: &Arc<StorageHandle>) {
 }
 
 async fn pass_steadily(node: Arc<StorageHandle>, period: Duration) {
+    await_replicas(&node).await;
+    let own = Arc::clone(&node);
+    let mut pass = task::blocking(move || Pass::read(&own)).await.unwrap_or_default();
     loop {
-        let mut total: u64 = 0;
-        for local in node.shards().all() {
-            total = total.saturating_add(local.shard.stored_bytes());
-        }
-        let pace = Pace { bytes: total.max(1), period };
-        let mut has_parts = false;
-        for local in node.shards().all() {
-            let mut place: Option<ScrubPlace> = None;
-            while let Some(scrubbed) = next(&node, &local, place).await {
-                has_parts = true;
-                place = Some(scrubbed.place);
-                show_damage(&node);
-                tokio::time::sleep(pace.after(scrubbed.bytes)).await;
-            }
-        }
+        let has_parts = finish_pass(&node, &mut pass, period).await;
         show_damage(&node);
         scrub_records(&node).await;
-        if !has_parts {
+        pass = Pass { completed: pass.completed + u64::from(!pass.has_gaps), ..Pass::default() };
+        if has_parts {
+            pass.store(&node).await;
+        } else {
             tokio::time::sleep(period.clamp(PAUSE_MIN, PAUSE_MAX)).await;
         }
     }
 }
 
-async fn next(node: &Arc<StorageHandle>, local: &Arc<LocalShard>, place: Option<ScrubPlace>) -> Option<Scrubbed> {
+/// Waits until this node's replicas are open, because a pass would leave the others behind.
+async fn await_replicas(node: &StorageHandle) {
+    let is_open = || {
+        let meta = node.cluster().meta().get();
+        let shards = meta.shards.values().filter(|record| !record.is_control_group()).map(|record| ShardId(record.shard));
+        let mut own = shards.filter(|shard| meta.replica_on(*shard, node.cluster().store_id()).is_some());
+        !meta.stores.is_empty() && own.all(|shard| node.shards().get(shard).is_some())
+    };
+    let deadline = Instant::now() + PAUSE_MAX;
+    while !is_open() && Instant::now() < deadline {
+        tokio::time::sleep(PAUSE_MIN).await;
+    }
+}
+
+/// Reads the parts behind the place of `pass`. Returns whether it has any at all.
+async fn finish_pass(node: &Arc<StorageHandle>, pass: &mut Pass, period: Duration) -> bool {
+    let clock = node.cluster().clock();
+    let began_ms = *pass.began_ms.get_or_insert(clock.now_ms());
+    let mut unstored = Duration::ZERO;
+    for local in node.shards().all().iter().filter(|local| local.id.0 >= pass.shard).cloned().collect::<Vec<_>>() {
+        if local.id.0 > pass.shard {
+            (pass.shard, pass.part) = (local.id.0, None);
+        }
+        loop {
+            let Ok(found) = next(node, &local, pass.part.map(|(day, part)| (Day(day), part))).await else {
+                if node.cluster().is_shutting_down() {
+                    return std::future::pending().await;
+                }
+                pass.has_gaps = true;
+                break;
+            };
+            let Some(Scrubbed { place: (day, part), bytes, .. }) = found else { break };
+            pass.part = Some((day.0, part));
+            pass.read_bytes += bytes;
+            show_damage(node);
+            let total_bytes = node.shards().all().iter().map(|local| local.shard.stored_bytes()).sum();
+            let passed = duration(clock.now_ms().saturating_sub(began_ms).max(0));
+            let pause = Pace { total_bytes, read_bytes: pass.read_bytes, period, passed }.after(bytes);
+            unstored += pause;
+            if unstored >= STORE_PAUSE.min(period / 100) {
+                unstored = Duration::ZERO;
+                pass.store(node).await;
+            }
+            tokio::time::sleep(pause).await;
+        }
+    }
+    pass.read_bytes > 0
+}
+
+/// Returns the pass that is in progress. Blocks.
+pub(crate) fn unfinished(node: &StorageHandle) -> Option<Work> {
+    let period = node.cluster().config().storage.scrub_period?;
+    let work = Work::waiting(Duty::Scrubbing, "a pass over all stored data", period.saturating_add(period / 2).saturating_add(HOUR));
+    node.shards().all().iter().any(|local| local.shard.stored_bytes() > 0).then(|| work.at(Pass::read(node).completed))
+}
+
+/// An error is logged.
+async fn next(node: &Arc<StorageHandle>, local: &Arc<LocalShard>, place: Option<ScrubPlace>) -> Result<Option<Scrubbed>, ()> {
     if local.closed.is_cancelled() {
-        return None;
+        return Ok(None);
     }
     let shard = Arc::clone(&local.shard);
     match node.cluster().blocking_until_shutdown(move |stop| shard.scrub_next(place, stop)).await {
-        Ok(Ok(scrubbed)) => scrubbed.inspect(|part| metrics::count_scrubbed(part.bytes, part.is_damaged)),
-        Ok(Err(error)) => {
-            tracing::warn!(shard = %local.id, %error, "cannot scrub stored parts");
-            None
-        }
-        Err(error) => {
-            tracing::error!(shard = %local.id, %error, "check of stored parts aborted");
-            None
-        }
+        Ok(Ok(scrubbed)) => return Ok(scrubbed.inspect(|part| metrics::count_scrubbed(part.bytes, part.is_damaged))),
+        Ok(Err(error)) => tracing::warn!(shard = %local.id, %error, "cannot scrub stored parts"),
+        Err(error) => tracing::error!(shard = %local.id, %error, "check of stored parts aborted"),
     }
+    Err(())
 }
 
 /// What no part holds is small beside them: it is read at the end of each pass.
@@ -125,33 +175,4 @@ async fn scrub_records(node: &Arc<StorageHandle>) {
 
 fn show_damage(node: &StorageHandle) {
     metrics::set_quarantined_days(node.shards().all().iter().map(|local| local.shard.damaged_days().len()).sum());
-}
-
-/// Spreads a pass over its period.
-#[derive(Clone, Copy, Debug)]
-struct Pace {
-    bytes: u64,
-    period: Duration,
-}
-
-impl Pace {
-    fn after(self, bytes: u64) -> Duration {
-        self.period.mul_f64((bytes as f64 / self.bytes as f64).min(1.0)).clamp(PAUSE_MIN, PAUSE_MAX)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_pass_takes_about_its_period_but_never_stands_still() {
-        let day = Duration::from_secs(86_400);
-        let pace = Pace { bytes: 1 << 30, period: 14 * day };
-        let of_mebibyte = pace.after(1 << 20) * 1024;
-        assert!(of_mebibyte.abs_diff(PAUSE_MAX * 1024) < day);
-        let pace = Pace { bytes: 1 << 40, period: 14 * day };
-        assert!((pace.after(1 << 30) * 1024).abs_diff(7 * day) < day, "the longest pause bounds it");
-        assert_eq!(pace.after(1), PAUSE_MIN);
-    }
 }

@@ -17,6 +17,11 @@ use model::Timestamp;
 use parking_lot::Mutex;
 use rule_definitions::routing::DefinitionOwner;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a failed template counts, unless the definition is replaced.
+const TEMPLATE_FAILURE_LIFETIME: Duration = Duration::from_secs(3600);
 
 /// The definition that is in effect.
 #[derive(Debug)]
@@ -34,6 +39,8 @@ pub struct Loaded {
     additions: Arc<[Addition]>,
     /// The indexes of the last read.
     muter: Mutex<Muter>,
+    /// When a notification last went out with a default text in the place of a failed template.
+    template_failed_at: Mutex<Option<Instant>>,
 }
 
 impl Loaded {
@@ -58,6 +65,7 @@ impl Loaded {
             modified_ms: stored.map(|stored| stored.modified_ms),
             additions: Arc::default(),
             muter: Mutex::default(),
+            template_failed_at: Mutex::default(),
         }
     }
 
@@ -87,6 +95,16 @@ impl Loaded {
     pub(super) fn is_failing(&self, state: &State) -> bool {
         let since_ms = self.modified_ms.or((!self.additions.is_empty()).then_some(0));
         self.error.is_some() || since_ms.is_some_and(|since_ms| state.has_failing_notification(since_ms))
+    }
+
+    pub(super) fn note_failed_template(&self) {
+        *self.template_failed_at.lock() = Some(Instant::now());
+    }
+
+    /// Whether a template cannot work, or has recently failed.
+    pub(super) fn has_failing_template(&self) -> bool {
+        self.definition.config.receivers.iter().any(|receiver| receiver.calls_unknown_function)
+            || self.template_failed_at.lock().is_some_and(|at| at.elapsed() < TEMPLATE_FAILURE_LIFETIME)
     }
 
     /// Returns the indexes for `state`. Takes too long for the reactor.

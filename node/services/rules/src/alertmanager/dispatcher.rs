@@ -5,6 +5,7 @@ use super::sender::{Finished, Sender};
 use super::serve::snapshot;
 use super::{Command, Loaded, Outcome, State, definition, recorder};
 use crate::RulesHandle;
+use crate::evaluator::StalledAlerts;
 use crate::group::Leader;
 use alerting::alertmanager::alert::Fingerprint;
 use alerting::alertmanager::coalesce::{late_extensions, prolongation};
@@ -165,7 +166,14 @@ impl Loop {
             return Ok(Duration::from_millis(wait_ms.unsigned_abs()).min(self.next_tick.saturating_duration_since(Instant::now())));
         }
         let (dispatcher, began) = (Arc::clone(&self.dispatcher), Instant::now());
-        let plan = task::blocking(move || dispatcher.lock().plan(&state, now_ms)).await.map_err(CallError::unavailable)?;
+        let resend_ms = model::time::millis(self.node.local.config().rules.resend_delay);
+        let stalled = StalledAlerts::find(&self.leader, now_ms, resend_ms);
+        let plan = task::blocking(move || {
+            let mut dispatcher = dispatcher.lock();
+            dispatcher.set_unconfirmed(stalled.unconfirmed(&state));
+            dispatcher.plan(&state, now_ms)
+        });
+        let plan = plan.await.map_err(CallError::unavailable)?;
         let resume_at = Instant::now() + began.elapsed().clamp(PLAN_PAUSE_MIN, PLAN_PAUSE_MAX);
         self.commit(plan).await?;
         sleep_until(resume_at).await;
@@ -178,6 +186,7 @@ impl Loop {
         let is_idle = state.alerts().is_empty() && state.silences().is_empty();
         let work = move || {
             leader.alertmanager().is_failing.store(loaded.is_failing(&state), Ordering::Relaxed);
+            leader.alertmanager().has_failing_template.store(loaded.has_failing_template(), Ordering::Relaxed);
             leader.alertmanager().compiled_bytes.store(loaded.muter(&state, now_ms).silencer.compiled_bytes(now_ms), Ordering::Relaxed);
             (leader.alertmanager().coalescer.lock().due(&state, now_ms), metrics::census(&loaded, &state, groups, now_ms))
         };

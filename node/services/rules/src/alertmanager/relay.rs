@@ -116,7 +116,7 @@ fn render(loaded: &Loaded, request: &Request) -> Result<Message, CallError> {
     let receiver = receiver.filter(|receiver| loaded.version == request.version && receiver.name == delivery.group.receiver);
     let integration = receiver.and_then(|receiver| receiver.integrations.get(delivery.integration));
     let integration = integration.ok_or_else(|| CallError::unavailable("it has another version of the definition"))?;
-    let (id, data) = (&delivery.notification.id, &delivery.data(&request.external_url));
+    let (id, data) = (&delivery.notification.id, &delivery.data(&loaded.definition.config, &request.external_url));
     let notification = Notification { id, group_key, data, now_ms: *now_ms, receiver_data: &delivery.receiver_data };
     receivers::render(integration, &loaded.definition.templates, &notification).map_err(CallError::unavailable)
 }

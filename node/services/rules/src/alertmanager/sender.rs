@@ -6,16 +6,17 @@
 use super::recorder::{RESULT_BYTES_MAX, Recorder};
 use super::relay::{self, Outcome};
 use super::throttle::{Destination, Throttles, Turn};
-use super::{Loaded, metrics};
+use super::{Command, Loaded, metrics};
 use crate::RulesHandle;
 use crate::detours::{Detours, watch_attempt};
 use crate::group::{Leader, notify_through};
 use crate::pool::WorkTurn;
 use alerting::alertmanager::alert::labels_bytes;
 use alerting::alertmanager::dispatch::Delivery;
+use alerting::alertmanager::history::{Kind, Subject};
 use alerting::alertmanager::route::GroupId;
-use alerting::alertmanager::state::AttemptResult;
-use alerting::receivers::{self, Message, Notification};
+use alerting::alertmanager::state::{Attempt, AttemptResult, Note};
+use alerting::receivers::{self, Message, Notification, Warning};
 use base::task;
 use model::backoff::Backoff;
 use model::planted::{self, Bug};
@@ -162,7 +163,7 @@ impl Sender {
         let mut deadline = Deadline { regular: Instant::now() + interval.max(RETRY_PERIOD_MIN), is_throttled: false };
         let (mut backoff, mut reached) = (BACKOFF.first(), BTreeSet::new());
         for number in delivery.attempts + 1.. {
-            let Some(attempted) = self.attempt(delivery, &mut deadline, &mut reached).await else { return };
+            let Some(attempted) = self.attempt(delivery, number, &mut deadline, &mut reached).await else { return };
             let result = match attempted {
                 Ok(_) if planted::is(Bug::NotificationNotRecorded) => AttemptResult::Failed(String::new()),
                 Ok(receiver_data) => {
@@ -195,6 +196,7 @@ impl Sender {
     async fn attempt(
         &self,
         delivery: &Arc<Delivery>,
+        number: u32,
         deadline: &mut Deadline,
         reached: &mut BTreeSet<String>,
     ) -> Option<Result<BTreeMap<String, String>, Failure>> {
@@ -212,11 +214,32 @@ impl Sender {
         self.throttles.report(prepared.destination, outcome.retry_after);
         deadline.is_throttled |= outcome.retry_after.is_some();
         metrics::observe_request(workspace, delivery.integration(config).kind(), began.elapsed(), outcome.error.is_none());
+        if outcome.error.is_none() {
+            self.note_warnings(delivery, number, &prepared.message.warnings);
+        }
         Some(match &outcome.error {
             None if labels_bytes(&outcome.receiver_data) <= RESULT_BYTES_MAX => Ok(outcome.receiver_data),
             None => Ok(BTreeMap::new()),
             Some(error) => Err(Failure::new(error, outcome.reason(), outcome.is_retriable)),
         })
+    }
+
+    /// Records what a delivered message has lacked. The result of the attempt does not wait for that.
+    fn note_warnings(&self, delivery: &Delivery, number: u32, warnings: &[Warning]) {
+        if warnings.iter().any(|warning| matches!(warning, Warning::Template { .. } | Warning::RouteLabel { .. })) {
+            self.loaded.note_failed_template();
+        }
+        if warnings.is_empty() || self.node.metadata.view().get().level < meta::LEVEL_SAFE_DEFAULTS {
+            return;
+        }
+        let mut detail = warnings.iter().map(Warning::to_string).collect::<Vec<_>>().join("; ");
+        detail.truncate(detail.floor_char_boundary(RESULT_BYTES_MAX));
+        let Attempt { group, integration, id, .. } = delivery.attempt(number, AttemptResult::Failed(String::new()));
+        let note = Note { kind: Kind::Modified, subject: Subject::Attempt { group, integration, id, number }, detail };
+        let leader = Arc::clone(&self.leader);
+        self.leader.spawn(self.node.local.tasks(), "notification", async move {
+            let _ = leader.propose_alertmanager(Command::Note(vec![note])).await;
+        });
     }
 
     /// Sends the message from this node or through another one, and chooses the node for the next attempt.
@@ -298,7 +321,7 @@ impl Sender {
             let notification = Notification {
                 id: &delivery.notification.id,
                 group_key: &config.routes[delivery.route].group_key(&delivery.group.labels),
-                data: &delivery.data(&external_url),
+                data: &delivery.data(config, &external_url),
                 now_ms,
                 receiver_data: &delivery.receiver_data,
             };

@@ -8,7 +8,7 @@ use crate::RulesHandle;
 use alerting::alertmanager::alert::{Fingerprint, format_labels};
 use alerting::alertmanager::dispatch::integration_name;
 use alerting::alertmanager::log::Reason;
-use alerting::receivers::{self, Notification};
+use alerting::receivers::{self, Notification, Warning};
 use alerting::template::notification::{Alert, Data, KeyValues};
 use base::task;
 use futures::{StreamExt, stream};
@@ -58,6 +58,8 @@ pub struct TestResult {
     pub integration: String,
     /// Why the notification was not delivered.
     pub error: Option<String>,
+    /// What the delivered notification lacks.
+    pub warnings: Vec<Warning>,
 }
 
 /// The buckets of the workspaces that have recently had a test.
@@ -113,8 +115,8 @@ pub async fn send(
     let results = stream::iter(names.into_iter().enumerate()).map(|(index, integration)| {
         let attempt = timeout_at(deadline, attempt(node, workspace, Arc::clone(&test), index));
         async move {
-            let error = attempt.await.unwrap_or_else(|_| Err(notify::SendError::Timeout(TIMEOUT).to_string())).err();
-            (index, TestResult { integration, error })
+            let result = attempt.await.unwrap_or_else(|_| Err(notify::SendError::Timeout(TIMEOUT).to_string()));
+            (index, TestResult { integration, error: result.as_ref().err().cloned(), warnings: result.unwrap_or_default() })
         }
     });
     let by_index: BTreeMap<usize, TestResult> = results.buffer_unordered(REQUESTS_MAX).collect().await;
@@ -137,7 +139,7 @@ fn data(receiver: &str, mut labels: KeyValues, external_url: &str, now_ms: i64) 
 }
 
 /// The error is the text for the user.
-async fn attempt(node: &RulesHandle, workspace: &str, test: Arc<Test>, index: usize) -> Result<(), String> {
+async fn attempt(node: &RulesHandle, workspace: &str, test: Arc<Test>, index: usize) -> Result<Vec<Warning>, String> {
     let slot = node.notification_slot(workspace).await;
     let (owner, reach) = (test.loaded.owner.workspace.clone(), test.loaded.reach_of(test.receiver));
     let rendered = task::blocking(move || {
@@ -152,7 +154,8 @@ async fn attempt(node: &RulesHandle, workspace: &str, test: Arc<Test>, index: us
         receivers::render(&definition.config.receivers[test.receiver].integrations[index], &definition.templates, &notification)
     });
     let message = rendered.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-    Box::pin(node.notifier().send(&owner, &reach, &message)).await.map(drop).map_err(|error| error.to_string())
+    Box::pin(node.notifier().send(&owner, &reach, &message)).await.map_err(|error| error.to_string())?;
+    Ok(message.warnings)
 }
 
 #[cfg(test)]

@@ -136,7 +136,9 @@ impl Driver {
             metrics::count_retry(self.leader.workspace());
             // A single failure is normal, for example when a node learns of an edit before the leader does.
             if backoff > BACKOFF.first() {
-                self.report(|progress| Progress { delay_reason: Some(error.to_string()), ..progress.clone() });
+                // The text of this error would blame the control group for a shard.
+                let reason = if let CallError::Unavailable { reason } = &error { reason.clone() } else { error.to_string() };
+                self.report(|progress| Progress { delay_reason: Some(reason), ..progress.clone() });
                 if let Some(log) = Log::of(&self.node, self.leader.workspace()) {
                     let fields = [("group", name.as_str()), ("namespace", namespace.as_str())];
                     log.ruler(Level::Warn, format_args!("Evaluating group is delayed, err={error}"), &fields);

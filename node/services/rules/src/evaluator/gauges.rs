@@ -1,6 +1,5 @@
 //! The gauges of Prometheus about rule groups and the queue of notifications. They are collected on demand.
 
-use super::external::QUEUE_ALERTS_MAX;
 use crate::RulesHandle;
 use metrics::{describe_gauge, gauge};
 
@@ -41,5 +40,5 @@ pub fn collect(node: &RulesHandle, workspace: &str) {
     let has_built_in = node.metadata.view().workspace(workspace).is_some_and(|known| known.record.service.alert_manager.is_some());
     gauge!(ALERTMANAGERS).set((external + usize::from(has_built_in)) as f64);
     gauge!(QUEUE_LENGTH).set(leader.evaluator().external.longest() as f64);
-    gauge!(QUEUE_CAPACITY).set(QUEUE_ALERTS_MAX as f64);
+    gauge!(QUEUE_CAPACITY).set(super::external::capacity(&leader).alerts as f64);
 }

@@ -6,7 +6,6 @@
 //! | `refusals` | When this node began to refuse the writes of a workspace because of overload |
 //! | `record` | The outages on which the reachable nodes agree, on the leader |
 //! | `inputs`, `catalog` | Which samples a rule reads, and which rules write them |
-//! | `scope` | Which of them belong to one alert |
 //! | `survey`, `backlog`, `surveys` | Which samples of a selector are missing, and whether they are still awaited |
 //! | `needs` | Whether one slot of a scope waits, is skipped or is evaluated |
 //! | `cursors`, `plan`, `gate` | How far each scope is, and which are evaluated next |
@@ -21,7 +20,6 @@ mod needs;
 mod plan;
 mod record;
 pub(crate) mod refusals;
-mod scope;
 mod survey;
 mod surveys;
 
@@ -99,6 +97,8 @@ pub struct SampleGap {
 #[derive(Debug, Default)]
 pub(crate) struct Recovery {
     record: tokio::sync::Mutex<record::OutageRecord>,
+    /// The start of the record's ongoing outage.
+    pub(super) ongoing_since_ms: Mutex<Option<Timestamp>>,
     catalog: tokio::sync::Mutex<Option<Arc<catalog::RuleCatalog>>>,
     surveys: surveys::Surveys,
     /// By group and rule key, the earliest slot whose results are outstanding. A rule that keeps up with its group need not be listed.

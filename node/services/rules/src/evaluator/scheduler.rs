@@ -67,11 +67,6 @@ impl Volatile {
         let defined = groups.iter().filter_map(|(id, group)| Some((id.clone(), group.orders.borrow().assignment.clone()?)));
         groups.values().all(|group| group.orders.borrow().revision == revision).then(|| defined.collect())
     }
-
-    /// Whether the last request to an external Alertmanager has failed.
-    pub(crate) fn is_sending_failing(&self) -> bool {
-        self.external.is_failing()
-    }
 }
 
 /// A group that has a driver.

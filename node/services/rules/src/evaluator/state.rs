@@ -299,6 +299,10 @@ impl State {
         self.groups.values().flat_map(BTreeMap::values).flat_map(|group| group.rules.values())
     }
 
+    pub(super) fn alert_count(&self) -> usize {
+        self.rules().map(|rule| rule.alerts.0.len()).sum()
+    }
+
     fn stage(&mut self, id: &GroupId, index: usize, edits: Vec<Edit>) -> Option<()> {
         let group = self.group_mut(id).filter(|group| index <= group.staged.len())?;
         group.staged.truncate(index);

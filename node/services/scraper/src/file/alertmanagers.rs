@@ -1,14 +1,17 @@
 //! Discovers the Alertmanagers of the file, and hands them to the rule evaluator.
 //!
-//! Every node that has the file does so. A new leader therefore knows them at once, even while their discovery fails.
+//! Every node that has the file does so. A new leader therefore knows them at once, even while their discovery fails. A node that
+//! starts meanwhile takes them from the others.
 
 mod signed;
 
 use super::OWNER;
 use crate::ScraperHandle;
 use crate::definitions::Problem;
-use crate::discovery::{GroupStream, discover};
+use crate::discovery::{GroupStream, discover, unread_origin};
+use crate::list::digest;
 use crate::owned_rules::problem;
+use crate::recall::{Items, Recall, Topic};
 use futures::{FutureExt, StreamExt};
 use relabel::{Relabel, RulesError};
 use rule_definitions::destination::{Alertmanager, Post, Route};
@@ -32,6 +35,8 @@ pub(super) struct Found {
     active: Vec<BTreeSet<String>>,
     pub(super) dropped: BTreeSet<String>,
     pub(super) problems: Vec<Problem>,
+    /// The first entry that has no Alertmanager because its discovery is incomplete.
+    pub(super) undiscovered: Option<String>,
 }
 
 /// The results of one mechanism.
@@ -41,6 +46,12 @@ struct Answer {
     /// The latest list, which an error leaves as it is.
     groups: Option<Vec<Arc<TargetGroup>>>,
     error: Option<String>,
+}
+
+impl Answer {
+    fn is_complete(&self) -> bool {
+        self.groups.as_ref().is_some_and(|groups| groups.iter().all(|group| unread_origin(group).is_none()))
+    }
 }
 
 /// The running mechanisms. Entries that have the same one share it.
@@ -82,6 +93,7 @@ impl Mechanisms {
 pub(super) async fn follow(node: &Arc<ScraperHandle>) {
     let (files, mut mechanisms, mut applied) = (node.files(), Mechanisms::default(), Arc::<Alerting>::default());
     let mut states = files.state.subscribe();
+    let mut recall = Recall::new(Topic::Alertmanagers, &node.local.config().scrape.workspace);
     loop {
         let Some(alerting) = states.borrow_and_update().config.as_ref().map(|config| Arc::clone(&config.alerting)) else { return };
         mechanisms.define(&alerting, |settings| discover(node, &Access::Operator, settings));
@@ -89,14 +101,21 @@ pub(super) async fn follow(node: &Arc<ScraperHandle>) {
         mechanisms.changed().now_or_never();
         let (began, answers) = (Instant::now(), mechanisms.0.iter().map(|(answer, _)| answer.clone()).collect::<Vec<_>>());
         let (own, section) = (Arc::clone(node), Arc::clone(&alerting));
+        let recalled = recall.items.clone();
         let build = move || {
-            let mut found = relabel(&section, &answers);
+            let mut found = relabel(&section, &answers, &recalled);
             let destinations = destinations(&own, &section, &found.active);
             found.problems.extend(destinations.as_ref().err().map(|error| problem(OWNER, format_args!("alert_relabel_configs: {error}"))));
             (found, destinations)
         };
         if let Ok((found, destinations)) = base::task::blocking(build).await {
             let before = files.alertmanagers.borrow().clone();
+            let of_entries = alerting.entries.iter().zip(&found.active).enumerate();
+            let offered = of_entries.flat_map(|(index, (entry, urls))| {
+                let [position, settings] = entry_key(index, entry);
+                urls.iter().map(move |url| ([position.clone(), settings.clone(), url.clone()], url.clone().into()))
+            });
+            recall.offer(node, offered.collect(), mechanisms.0.iter().all(|(answer, _)| answer.is_complete()));
             // Each new list makes the evaluator send all alerts again.
             if let Ok(destinations) = destinations
                 && (alerting != applied || found.active != before.active)
@@ -117,16 +136,28 @@ pub(super) async fn follow(node: &Arc<ScraperHandle>) {
             biased;
             _ = states.changed() => {}
             () = mechanisms.changed() => {}
+            () = recall.changed(node) => {}
         }
     }
 }
 
-fn relabel(alerting: &Alerting, answers: &[Answer]) -> Found {
+/// Identifies an entry among the nodes, which may have different versions of the file.
+fn entry_key(index: usize, entry: &Entry) -> [String; 2] {
+    [index.to_string(), digest(&entry.discovery).0.to_string()]
+}
+
+/// An entry whose discovery is incomplete also gets the URLs that other nodes know for it.
+fn relabel(alerting: &Alerting, answers: &[Answer], recalled: &Items) -> Found {
     let mut found = Found::default();
-    for (name, entry) in alerting.named() {
+    for (index, (name, entry)) in alerting.named().enumerate() {
         let answers = || answers.iter().filter(|answer| entry.discovery.contains(&answer.settings));
         let groups = answers().flat_map(|answer| answer.groups.iter().flatten()).map(|group| &**group);
-        let own = scrape_config::target::alertmanagers(entry, groups);
+        let mut own = scrape_config::target::alertmanagers(entry, groups);
+        if !answers().all(Answer::is_complete) {
+            let key = entry_key(index, entry);
+            own.active.extend(recalled.keys().filter(|recalled| recalled[..2] == key).map(|[.., url]| url.clone()));
+            found.undiscovered = found.undiscovered.or_else(|| own.active.is_empty().then(|| name.clone()));
+        }
         let failures = answers().filter_map(|answer| answer.error.as_deref().or_else(|| answer.groups.is_none().then_some(NO_ANSWER)));
         found.problems.extend(failures.chain(own.errors.iter().map(String::as_str)).map(|message| problem(&name, message)));
         found.active.push(own.active);

@@ -87,6 +87,8 @@ pub(crate) struct Findings {
     /// How many pools of the operator's file have problems, and how many monitors cannot discover their targets. An origin whose pools
     /// cannot all be listed counts as one.
     pub(crate) faulty_pools: usize,
+    /// Whether every origin and every mechanism has answered in full.
+    pub(crate) is_complete: bool,
 }
 
 impl MechanismDraft {
@@ -138,10 +140,13 @@ impl PoolDraft {
         self.mechanisms.iter().filter_map(|mechanism| mechanism.relabeled.get()).map(|(_, targets)| targets)
     }
 
+    fn is_kubernetes_monitor(&self) -> bool {
+        self.origin == Origin::Monitors && self.pool.job.discovery.iter().all(|discovery| matches!(discovery, Discovery::Kubernetes(_)))
+    }
+
     /// Whether it is a monitor whose Kubernetes discovery has never had a list, which only the operator can correct.
     fn lacks_kubernetes(&self) -> bool {
-        let is_kubernetes = self.pool.job.discovery.iter().all(|discovery| matches!(discovery, Discovery::Kubernetes(_)));
-        self.origin == Origin::Monitors && is_kubernetes && self.mechanisms.iter().any(|one| one.groups.is_none() && one.error.is_some())
+        self.is_kubernetes_monitor() && self.mechanisms.iter().any(|one| one.groups.is_none() && one.error.is_some())
     }
 
     fn problems(&self) -> Vec<String> {
@@ -176,7 +181,10 @@ impl Draft {
         // As in Prometheus, each update counts the errors of all pools again. The first count precedes the first scrape of the counter.
         let errors = self.pools.iter().flat_map(PoolDraft::relabeled).map(|targets| targets.errors.len()).sum();
         crate::metrics::scrapes::count_invalid_targets(&self.workspace, errors);
-        (merge::pools(defined, &self.known, previous), Findings { problems, pools: self.pools, faulty_pools })
+        let has_answered = |one: &MechanismDraft| one.groups.is_some() && one.unread.is_empty();
+        let are_pools_known = self.failed_origins == 0 && self.known.len() == Origin::ALL.len();
+        let is_complete = are_pools_known && self.pools.iter().all(|draft| !draft.is_awaited && draft.mechanisms.iter().all(has_answered));
+        (merge::pools(defined, &self.known, previous), Findings { problems, pools: self.pools, faulty_pools, is_complete })
     }
 }
 
@@ -194,6 +202,14 @@ impl Findings {
             let active = draft.built.get()?.entries().count() as u64;
             Some(PoolSize { name: &draft.pool.name, active, dropped: draft.relabeled().map(|targets| targets.dropped_count).sum() })
         })
+    }
+
+    /// Returns a pool of the operator whose discovery has never had a result. The mistakes of tenants do not count.
+    pub(crate) fn unanswered_pool(&self) -> Option<&str> {
+        let is_unanswered = |draft: &&PoolDraft| {
+            (draft.origin == Origin::File || draft.is_kubernetes_monitor()) && draft.mechanisms.iter().any(|one| one.groups.is_none())
+        };
+        self.pools.iter().find(is_unanswered).map(|draft| draft.pool.name.as_str())
     }
 
     pub(crate) fn report(&self, filter: &Filter) -> Report {

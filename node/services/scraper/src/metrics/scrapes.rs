@@ -1,5 +1,6 @@
 //! The metrics of scrapes. They are labelled by workspace and not by pool, so that users cannot add series.
 
+use db_client::duty::{Duty, Loss};
 use db_client::scrape::ScrapeLimit;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 
@@ -20,6 +21,12 @@ const OVER_LABELS: &str = "prometheus_target_scrape_pool_exceeded_label_limits_t
 const OVER_BODY_SIZE: &str = "prometheus_target_scrapes_exceeded_body_size_limit_total";
 const OVER_SAMPLES: &str = "prometheus_target_scrapes_exceeded_sample_limit_total";
 const OVER_BUCKETS: &str = "prometheus_target_scrapes_exceeded_native_histogram_bucket_limit_total";
+
+/// The counters of dropped work.
+pub const LOSSES: [Loss; 2] = [
+    Loss { counter: MISSED, duty: Duty::Scrapes, what: "a slot of a target that was skipped", is_tolerated: true },
+    Loss { counter: DROPPED, duty: Duty::Scrapes, what: "a scrape that was dropped before it was stored", is_tolerated: false },
+];
 
 pub(super) fn describe() {
     describe_gauge!(

@@ -110,7 +110,7 @@ pub(super) struct Listing {
 }
 
 /// Objects that are not known.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Unread {
     pub(super) source: String,
     pub(super) resource: Resource,

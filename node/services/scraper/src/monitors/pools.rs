@@ -152,9 +152,12 @@ impl Pools {
         self.is_known.then(|| self.entries.iter().flat_map(|entry| &entry.pools).chain(&self.inherited).cloned().collect())
     }
 
-    /// Returns the routes and receivers of the AlertmanagerConfig objects.
-    pub(super) fn additions(&self) -> Vec<Addition> {
-        self.entries.iter().filter_map(|entry| entry.addition.clone()).collect()
+    /// Returns the source, namespace and name of each AlertmanagerConfig object, and its routes and receivers if it has had a valid version.
+    pub(super) fn additions(&self) -> Vec<([String; 3], Option<Addition>)> {
+        self.entries
+            .iter()
+            .map(|Entry { id, addition, .. }| ([&id.source, &id.namespace, &id.name].map(String::clone), addition.clone()))
+            .collect()
     }
 
     /// Returns the latest versions of the objects that are in one of the `unread` lists.

@@ -1,14 +1,16 @@
 //! AlertmanagerConfig objects.
 //!
 //! Every node follows them and keeps them in memory. A new leader therefore notifies their receivers at once, also while the API server
-//! is unreachable.
+//! is unreachable. A node that starts meanwhile takes them from the others.
 
 use super::credentials::{self, Credentials};
-use super::lists::Resource;
+use super::lists::{Resource, Unread};
 use super::pools::Pools;
 use super::{problem, translate, watch_lists};
 use crate::ScraperHandle;
 use crate::definitions::Problem;
+use crate::recall::{Items, Recall, Topic};
+use alerting::alertmanager::config::Addition;
 use futures::FutureExt;
 use futures::stream::{self, FuturesUnordered, Stream, StreamExt};
 use scrape_config::monitor::Kind;
@@ -42,6 +44,9 @@ pub(crate) async fn run(node: Arc<ScraperHandle>) {
 
 async fn follow(node: Arc<ScraperHandle>, workspace: String) {
     let (mut lists, mut entries, mut credentials) = (watch_lists(&node, &workspace, &[RESOURCE]), Pools::default(), Credentials::default());
+    let mut recall = Recall::new(Topic::Routes, &workspace);
+    // `None` until the first listing.
+    let mut unread = None;
     loop {
         let mut problems = lists.problems();
         if let Some(mut listing) = lists.objects() {
@@ -51,16 +56,41 @@ async fn follow(node: Arc<ScraperHandle>, workspace: String) {
             let read = credentials::reader(&node, lists.apis());
             match Box::pin(translate(std::mem::take(&mut entries), listing.objects, &mut credentials, read)).await {
                 Ok(updated) => {
-                    entries = updated;
-                    node.rule_definitions.set_alertmanager_additions(&workspace, entries.additions());
+                    (entries, unread) = (updated, Some(listing.unread));
                     problems.extend(credentials.problems().chain(entries.problems()));
                 }
                 Err(error) => problems.push(problem("alertmanagerconfigs", format!("the translation ended unexpectedly: {error}"))),
             }
         }
+        let (own, recalled, unlisted) = (entries.additions(), recall.items.clone(), unread.clone());
+        let is_complete = unread.as_ref().is_some_and(Vec::is_empty) && own.iter().all(|(_, addition)| addition.is_some());
+        if let Ok(all) = base::task::blocking(move || with_recalled(own, recalled, unlisted.as_deref())).await {
+            recall.offer(&node, all.iter().map(|(key, addition)| (key.clone(), addition.text().clone())).collect(), is_complete);
+            node.rule_definitions.set_alertmanager_additions(&workspace, all.into_iter().map(|(_, addition)| addition).collect());
+        }
         node.routing_problems.send_modify(|all| drop(all.insert(workspace.clone(), problems)));
-        lists.changed_within(credentials.next_round()).await;
+        tokio::select! {
+            biased;
+            () = lists.changed_within(credentials.next_round()) => {}
+            () = recall.changed(&node) => {}
+        }
     }
+}
+
+/// Adds what other nodes know of the objects that this node cannot list, or of which it has had no valid version.
+fn with_recalled(
+    own: Vec<([String; 3], Option<Addition>)>,
+    mut recalled: Items,
+    unread: Option<&[Unread]>,
+) -> Vec<([String; 3], Addition)> {
+    let mut all = Vec::new();
+    for (key, addition) in own {
+        let of_others = recalled.remove(&key);
+        all.extend(addition.or_else(|| Addition::new(of_others?).ok()).map(|addition| (key, addition)));
+    }
+    recalled.retain(|[source, namespace, _], _| unread.is_none_or(|unread| unread.iter().any(|list| list.covers(source, namespace))));
+    all.extend(recalled.into_iter().filter_map(|(key, text)| Some((key, Addition::new(text).ok()?))));
+    all
 }
 
 /// Yields the problems of a workspace now, and whenever they may have changed.
@@ -72,4 +102,26 @@ pub(super) fn problems(node: &ScraperHandle, workspace: &str) -> impl Stream<Ite
         let problems = all.borrow_and_update().get(&workspace).cloned().unwrap_or_default();
         Some((problems, (all, workspace)))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn others_supply_exactly_the_objects_that_this_node_cannot_read() {
+        let key = |namespace: &str, name: &str| ["cluster", namespace, name].map(str::to_owned);
+        let text = |receiver: &str| format!("route: {{receiver: {receiver}}}\nreceivers: [name: {receiver}]").into();
+        let used = |own: &[(&str, Option<&str>)], unread: Option<&[Unread]>| {
+            let own = own.iter().map(|(name, receiver)| (key("a", name), receiver.map(|receiver| Addition::new(text(receiver)).unwrap())));
+            let recalled = [key("a", "x"), key("a", "y"), key("b", "z")].map(|key| (key, text("recalled")));
+            let show = |([.., name], addition): ([String; 3], Addition)| (name, addition.text().expose().contains("recalled"));
+            with_recalled(own.collect(), recalled.into(), unread).into_iter().map(show).collect::<Vec<_>>()
+        };
+        let (x, y, z) = ("x".to_owned(), "y".to_owned(), "z".to_owned());
+        assert_eq!(used(&[], None), [(x.clone(), true), (y.clone(), true), (z.clone(), true)]);
+        assert_eq!(used(&[("x", Some("own")), ("y", None)], Some(&[])), [(x.clone(), false), (y, true)]);
+        let unread = Unread { source: "cluster".to_owned(), resource: RESOURCE, namespace: Some("b".to_owned()) };
+        assert_eq!(used(&[("x", Some("own"))], Some(&[unread])), [(x, false), (z, true)]);
+    }
 }

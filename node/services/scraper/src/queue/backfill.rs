@@ -11,7 +11,7 @@ use crate::{ScraperHandle, metrics, scheduler};
 use base::task::{blocking, isolated};
 use db_client::Workspace;
 use db_client::query::{QueryFailure, QueryFailureKind};
-use db_client::scrape::{SampleSelection, ScrapeBatch};
+use db_client::scrape::{RateUse, SampleSelection, ScrapeBatch};
 use db_client::write::WriteFailureKind;
 use futures::future::join_all;
 use model::Matcher;
@@ -56,8 +56,14 @@ pub(super) async fn run(node: Arc<ScraperHandle>, id: String) {
 }
 
 impl Backfill {
+    /// Whether newer scrapes no longer wait. A wait is in vain if they arrive faster than the ingestion rate takes the spool.
+    fn gives_way(&self) -> bool {
+        self.blocked_at.elapsed() >= PRECEDENCE_MAX || self.node.lists.is_over_rate(&self.node, &self.id)
+    }
+
     /// Returns the oldest segments, and announces whether newer scrapes should wait. If there are none, the task must end.
     fn next_segments(&self) -> Vec<Arc<Segment>> {
+        let has_precedence = !self.gives_way();
         let mut spool = self.node.queue.spool.lock();
         let mut segments: Vec<Arc<Segment>> = Vec::new();
         let mut samples = 0;
@@ -69,7 +75,7 @@ impl Backfill {
             segments.push(Arc::clone(segment));
         }
         let since_ms = segments.first().map(|first| first.header.since_ms);
-        self.node.lists.set_spooled_since(&self.id, since_ms.filter(|_| self.blocked_at.elapsed() < PRECEDENCE_MAX));
+        self.node.lists.set_spooled_since(&self.id, since_ms.filter(|_| has_precedence));
         if segments.is_empty() {
             spool.close(&self.id);
         }
@@ -170,12 +176,14 @@ impl Backfill {
         let mut progressed_at = Instant::now();
         loop {
             let workspace = current_workspace(&self.node, &self.id, first.header.created_ms)?;
-            let results = join_all(batches.iter().map(|batch| batch.write(&workspace, &[]))).await;
+            let results = join_all(batches.iter().map(|batch| batch.write(&workspace, &[], RateUse::Plain))).await;
             let failures: Vec<Option<WriteFailureKind>> = results.into_iter().map(|result| Some(result.err()?.kind)).collect();
             let pauses: Vec<Option<Duration>> = failures.iter().map(|failure| retry_pause((*failure)?)).collect();
             let Some(pause) = pauses.iter().flatten().min().copied() else { return Some(()) };
-            let is_overdue = self.blocked_at.elapsed() >= PRECEDENCE_MAX;
-            let limited_max = if is_overdue { OVERDUE_RATE_LIMITED_MAX } else { RATE_LIMITED_MAX };
+            if failures.iter().any(|failure| matches!(failure, Some(WriteFailureKind::RateLimited(_)))) {
+                self.node.queue.note_limited(&self.id);
+            }
+            let limited_max = if self.gives_way() { OVERDUE_RATE_LIMITED_MAX } else { RATE_LIMITED_MAX };
             if pauses.contains(&None) {
                 progressed_at = Instant::now();
             } else if failures.iter().any(|failure| matches!(failure, Some(WriteFailureKind::Unavailable(_)))) {
@@ -184,7 +192,7 @@ impl Backfill {
                 metrics::scrapes::count_dropped(&self.id, batches.iter().map(|batch| batch.samples()).sum());
                 return Some(());
             }
-            let gives_way = self.blocked_at.elapsed() >= PRECEDENCE_MAX;
+            let gives_way = self.gives_way();
             if gives_way {
                 self.node.lists.set_spooled_since(&self.id, None);
             }

@@ -10,6 +10,15 @@ use tokio::sync::mpsc;
 /// The most batches that are written at once, for one workspace.
 const ROUND_BATCHES_MAX: usize = 1024;
 
+/// What the order and the limit need to know of a batch.
+pub(super) trait Queued {
+    fn slot_ms(&self) -> i64;
+    /// Whether its target goes before the others.
+    fn is_favoured(&self) -> bool;
+    /// Whether a part of it is stored. It is then not dropped, because a partial scrape gives wrong sums.
+    fn is_begun(&self) -> bool;
+}
+
 /// A batch in the queue.
 #[derive(Debug)]
 pub(super) struct Waiting<T> {
@@ -28,11 +37,13 @@ struct OfWorkspace<T> {
     largest: usize,
     /// The part of `bytes` that is in large batches.
     large_bytes: usize,
+    /// The oldest slot among the batches that are being written.
+    round_slot_ms: Option<i64>,
     /// Reaches its writer.
     flush_requests: mpsc::Sender<FlushRequest>,
 }
 
-impl<T> OfWorkspace<T> {
+impl<T: Queued> OfWorkspace<T> {
     fn charge(&self) -> usize {
         self.bytes.saturating_sub(self.largest)
     }
@@ -47,12 +58,27 @@ impl<T> OfWorkspace<T> {
     fn victim(&self, share: usize, small_bytes: usize) -> Option<usize> {
         let mut newer = HashSet::new();
         let large = self.waiting.iter().enumerate().rev().filter(|(_, batch)| batch.bytes > small_bytes);
-        if let Some(position) = large.filter(|(_, batch)| !newer.insert(batch.target)).map(|(position, _)| position).min() {
+        if let Some(position) =
+            large.filter(|(_, batch)| !newer.insert(batch.target) && !batch.value.is_begun()).map(|(position, _)| position).min()
+        {
             return Some(position);
         }
         let sizes = || self.waiting.iter().map(|batch| batch.bytes).filter(|bytes| *bytes <= small_bytes);
         let average = sizes().sum::<usize>().checked_div(sizes().count()).filter(|_| self.small_charge(small_bytes) > share)?;
-        self.waiting.iter().position(|batch| (average..=small_bytes).contains(&batch.bytes))
+        self.waiting.iter().position(|batch| (average..=small_bytes).contains(&batch.bytes) && !batch.value.is_begun())
+    }
+
+    /// Moves the batches of favoured targets to the front. Those of one target keep their order.
+    fn advance_favoured(&mut self) {
+        let favoured: HashSet<u64> = self.waiting.iter().filter(|batch| batch.value.is_favoured()).map(|batch| batch.target).collect();
+        if !favoured.is_empty() {
+            self.waiting.make_contiguous().sort_by_key(|batch| !favoured.contains(&batch.target));
+        }
+    }
+
+    fn begin_round(&mut self, round: Vec<Waiting<T>>) -> Vec<Waiting<T>> {
+        self.round_slot_ms = round.iter().map(|batch| batch.value.slot_ms()).min();
+        round
     }
 }
 
@@ -63,7 +89,7 @@ pub(super) struct Backlog<T> {
     workspaces: BTreeMap<String, OfWorkspace<T>>,
 }
 
-impl<T> Backlog<T> {
+impl<T: Queued> Backlog<T> {
     pub(super) fn new(bytes_max: usize) -> Self {
         Self { bytes_max, workspaces: BTreeMap::new() }
     }
@@ -80,7 +106,7 @@ impl<T> Backlog<T> {
         let own = self.workspaces.entry(workspace.to_owned()).or_insert_with(|| {
             let (flush_requests, receiver) = mpsc::channel(FLUSH_REQUESTS_MAX);
             for_new_writer = Some(receiver);
-            OfWorkspace { waiting: VecDeque::new(), bytes: 0, largest: 0, large_bytes: 0, flush_requests }
+            OfWorkspace { waiting: VecDeque::new(), bytes: 0, largest: 0, large_bytes: 0, round_slot_ms: None, flush_requests }
         });
         own.bytes += batch.bytes;
         own.largest = own.largest.max(batch.bytes);
@@ -116,6 +142,7 @@ impl<T> Backlog<T> {
         let mut room = self.bytes_max / self.workspaces.len().max(1) / 2;
         let small_bytes = self.small_bytes();
         let Some(own) = self.workspaces.get_mut(workspace) else { return (Vec::new(), false) };
+        own.advance_favoured();
         let (mut round, mut targets, mut later) = (Vec::new(), HashSet::new(), Vec::new());
         let (mut has_large, mut left_behind) = (false, HashSet::new());
         while round.len() < ROUND_BATCHES_MAX && (room > 0 || round.is_empty()) {
@@ -133,12 +160,24 @@ impl<T> Backlog<T> {
             }
         }
         later.into_iter().rev().for_each(|batch| own.waiting.push_front(batch));
-        (round, !own.waiting.is_empty())
+        (own.begin_round(round), !own.waiting.is_empty())
     }
 
     /// Takes all batches of a workspace, as one round.
     pub(super) fn take_all(&mut self, workspace: &str) -> Vec<Waiting<T>> {
-        self.workspaces.get_mut(workspace).map(|own| own.waiting.drain(..).collect()).unwrap_or_default()
+        let Some(own) = self.workspaces.get_mut(workspace) else { return Vec::new() };
+        let round = own.waiting.drain(..).collect();
+        own.begin_round(round)
+    }
+
+    /// The batches of a workspace that no round has taken.
+    pub(super) fn waiting(&self, workspace: &str) -> impl Iterator<Item = &Waiting<T>> + use<'_, T> {
+        self.workspaces.get(workspace).into_iter().flat_map(|own| &own.waiting)
+    }
+
+    /// The oldest slot among all batches of a workspace.
+    pub(super) fn oldest_slot_ms(&self, workspace: &str) -> Option<i64> {
+        self.waiting(workspace).map(|batch| batch.value.slot_ms()).chain(self.workspaces.get(workspace)?.round_slot_ms).min()
     }
 
     /// Whether a workspace holds half of its share.
@@ -155,6 +194,7 @@ impl<T> Backlog<T> {
     pub(super) fn finish(&mut self, workspace: &str, bytes: usize, again: Vec<Waiting<T>>) -> bool {
         let small_bytes = self.small_bytes();
         let Some(own) = self.workspaces.get_mut(workspace) else { return false };
+        own.round_slot_ms = None;
         own.bytes -= bytes - again.iter().map(|batch| batch.bytes).sum::<usize>();
         for batch in again.into_iter().rev() {
             // A large batch goes behind those of other targets, so that they get their turn.
@@ -183,6 +223,30 @@ impl<T> Backlog<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Values from 1000 to 1999 are favoured, and 7777 is begun.
+    impl Queued for u32 {
+        fn slot_ms(&self) -> i64 {
+            (*self).into()
+        }
+
+        fn is_favoured(&self) -> bool {
+            (1000..2000).contains(self)
+        }
+
+        fn is_begun(&self) -> bool {
+            *self == 7777
+        }
+    }
+
+    #[test]
+    fn a_favoured_target_overtakes_any_number_of_others_and_a_begun_batch_is_kept() {
+        let mut backlog = Backlog::new(100_000);
+        push(&mut backlog, "w", 0, 10, 7777);
+        assert!((1..20_000).flat_map(|target| push(&mut backlog, "w", target, 10, 5)).all(|(_, value)| value == 5));
+        push(&mut backlog, "w", 20_000, 10, 1000);
+        assert_eq!(values(&backlog.take("w", |_| false).0)[..2], [1000, 7777]);
+    }
 
     /// Returns what was evicted.
     fn push(backlog: &mut Backlog<u32>, workspace: &str, target: u64, bytes: usize, value: u32) -> Vec<(String, u32)> {

@@ -6,6 +6,7 @@ use db_client::scrape::ScrapeQueues;
 use futures::future::{BoxFuture, join, join_all};
 use model::StoreId;
 use model::planted::{self, Bug};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -27,6 +28,10 @@ impl ScrapeQueues for ScraperHandle {
             let requests = scraping_peers(self, workspace).map(|store| ask::<()>(self, store, workspace, &Message::Flush));
             join(flush_locally(self, workspace), join_all(requests)).await;
         })
+    }
+
+    fn settled<'a>(&'a self, workspace: &'a str, since_ms: i64) -> BoxFuture<'a, BTreeSet<u64>> {
+        Box::pin(async move { super::settled::gather(self, workspace, since_ms).await.unwrap_or_default() })
     }
 }
 

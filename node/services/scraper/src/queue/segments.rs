@@ -64,6 +64,11 @@ impl Segments {
         self.workspaces.get(workspace).into_iter().flat_map(|own| &own.segments)
     }
 
+    /// The oldest segment of each workspace.
+    pub(super) fn oldest(&self) -> impl Iterator<Item = &Arc<Segment>> {
+        self.workspaces.values().filter_map(|own| own.segments.front())
+    }
+
     /// Returns whether the segment was still there.
     pub(super) fn remove(&mut self, segment: &Segment) -> bool {
         let Some(own) = self.workspaces.get_mut(&segment.header.workspace) else { return false };

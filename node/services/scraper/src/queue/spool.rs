@@ -10,6 +10,7 @@ use db_client::Workspace;
 use model::seal::Seal;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{fs, io};
 
@@ -50,6 +51,7 @@ pub(crate) async fn resume(node: &Arc<ScraperHandle>) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => tracing::warn!(%error, "cannot list the files of spooled scrapes"),
     }
+    node.queue.has_resumed.store(true, Ordering::Relaxed);
 }
 
 fn list_files(node: &ScraperHandle) -> io::Result<Vec<Segment>> {

@@ -1,14 +1,15 @@
 //! Writes the batches that wait in memory, and moves them to the spool when they cannot be written.
 
-use super::backlog::Waiting;
+use super::backlog::{Queued, Waiting};
 use super::flush::{FLUSH_REQUESTS_MAX, FlushRequest};
 use super::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, Write, current_workspace, spool, turn};
 use crate::scheduler::TICK_MS;
 use crate::{ScraperHandle, metrics};
 use base::task::isolated;
-use db_client::scrape::ScrapeBatch;
+use db_client::scrape::{RateUse, ScrapeBatch};
 use db_client::write::WriteFailureKind;
 use futures::future::join_all;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -112,8 +113,30 @@ impl QueueWriter {
         self.node.queue.backlog.lock().finish(&self.workspace, bytes, Vec::new())
     }
 
+    /// Writes `up` of the batches that the ingestion rate holds back, so that alerts about failed targets stay current.
+    async fn write_ups(&self) {
+        let mut by_target = BTreeMap::<u64, Vec<_>>::new();
+        for Waiting { target, value, .. } in self.node.queue.backlog.lock().waiting(&self.workspace) {
+            if value.batch.lacks_up() {
+                by_target.entry(*target).or_default().push((value.created_ms, Arc::clone(&value.batch)));
+            }
+        }
+        let write_in_order = async |batches: Vec<(i64, Arc<dyn ScrapeBatch>)>| {
+            for (created_ms, batch) in batches {
+                let Some(workspace) = current_workspace(&self.node, &self.workspace, created_ms) else { continue };
+                if !batch.write_up(&workspace).await {
+                    break;
+                }
+            }
+        };
+        let _ = timeout(GATHER_MAX, isolated("scrape writer", join_all(by_target.into_values().map(write_in_order)))).await;
+    }
+
     /// The batches of one round reach their shards together, and share log entries.
     async fn write_round(&mut self) -> bool {
+        if self.node.queue.is_limited(&self.workspace) {
+            Box::pin(self.write_ups()).await;
+        }
         let (mut round, has_more) = self.node.queue.backlog.lock().take(&self.workspace, |write| write.is_subsecond && !self.has_failed);
         if round.iter().any(|waiting| waiting.value.is_subsecond) {
             round.sort_by_key(|waiting| waiting.target);
@@ -131,6 +154,9 @@ impl QueueWriter {
         self.is_blocked = failures.iter().any(|failure| matches!(failure, Some(WriteFailureKind::Unavailable(_))));
         if !self.is_blocked {
             self.progressed_at = Instant::now();
+        }
+        if failures.iter().any(|failure| matches!(failure, Some(WriteFailureKind::RateLimited(_)))) {
+            self.node.queue.note_limited(&self.workspace);
         }
         let retries: Vec<Option<Duration>> = failures.into_iter().map(|failure| retry_pause(failure?)).collect();
         self.has_failed = retries.iter().any(Option::is_some);
@@ -155,10 +181,15 @@ async fn write(node: &ScraperHandle, id: &str, batches: &[Waiting<Write>]) -> Op
     let (Waiting { value: write, .. }, later) = batches.split_first()?;
     let later: Vec<&dyn ScrapeBatch> = later.iter().map(|waiting| &*waiting.value.batch).collect();
     let workspace = current_workspace(node, id, write.created_ms)?;
-    let Some(result) = isolated("scrape writer", write.batch.write(&workspace, &later)).await else {
+    let rate_use = if write.is_favoured() { RateUse::Borrowing } else { RateUse::Plain };
+    let Some(result) = isolated("scrape writer", write.batch.write(&workspace, &later, rate_use)).await else {
         metrics::scrapes::count_dropped(id, batches.iter().map(|waiting| waiting.value.batch.samples()).sum());
         return None;
     };
     write.status.set(result.as_ref().err().map(ToString::to_string));
-    Some(result.err()?.kind)
+    let failure = result.err().map(|error| error.kind);
+    if failure.and_then(retry_pause).is_none() {
+        write.status.written_ms.fetch_max(batches.last()?.value.slot_ms, Ordering::Relaxed);
+    }
+    failure
 }

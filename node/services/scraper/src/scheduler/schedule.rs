@@ -138,6 +138,11 @@ impl<T: Clone> Schedule<T> {
         self.planned.get(&hash).map(|planned| &planned.target)
     }
 
+    /// The targets that this node owns, each with its interval.
+    pub(crate) fn owned(&self) -> impl Iterator<Item = (&T, i64)> {
+        self.planned.values().filter(|planned| planned.phase == Phase::Owned).map(|planned| (&planned.target, planned.slots.interval_ms()))
+    }
+
     /// The targets from a hash on, in order.
     pub(crate) fn targets(&self, from: u64) -> impl Iterator<Item = (u64, &T)> {
         self.planned.range(from..).map(|(hash, planned)| (*hash, &planned.target))

@@ -21,7 +21,7 @@ use scrape_config::source::Access;
 use scrape_config::target::Histograms;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -70,7 +70,11 @@ pub(super) struct Scraped {
     last: Mutex<BTreeMap<u64, Last>>,
     /// For each member whose latest results the node may have caused: when the first of them was withheld.
     withheld_at: Mutex<BTreeMap<u64, Duration>>,
-    write_status: WriteStatus,
+    pub(super) write_status: Arc<WriteStatus>,
+    /// When this node took it on.
+    pub(super) planned_ms: i64,
+    /// The samples of its latest batch.
+    pub(super) samples: AtomicU64,
     /// The size of the bodies of its latest slot.
     body_bytes: AtomicUsize,
     /// Closed when the requests of its latest subsecond slot have ended.
@@ -110,7 +114,7 @@ struct Exchange {
 }
 
 impl Scraped {
-    pub(super) fn new(workspace: Arc<str>, created_ms: i64, hash: u64) -> Self {
+    pub(super) fn new(workspace: Arc<str>, created_ms: i64, hash: u64, planned_ms: i64) -> Self {
         let (members, series, last, write_status) = Default::default();
         Self {
             workspace,
@@ -122,6 +126,8 @@ impl Scraped {
             last,
             withheld_at: Mutex::default(),
             write_status,
+            planned_ms,
+            samples: AtomicU64::new(0),
             body_bytes: AtomicUsize::new(0),
             latest_turn: Mutex::default(),
         }
@@ -129,6 +135,11 @@ impl Scraped {
 
     pub(super) fn body_bytes(&self) -> usize {
         self.body_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Reads the first of its members that this node scrapes.
+    pub(super) fn read_member<T>(&self, read: impl FnOnce(&Member) -> T) -> Option<T> {
+        self.members.lock().iter().find(|member| member.location != Location::OtherHost).map(read)
     }
 
     pub(super) fn set_members(&self, members: Vec<Member>) {
@@ -329,7 +340,9 @@ impl Scraped {
 
     fn push(&self, node: &Arc<ScraperHandle>, slot_ms: i64, batch: Box<dyn ScrapeBatch>) {
         let is_subsecond = self.members.lock().iter().any(|member| Slots::new(0, member.entry.target.interval_ms).is_subsecond());
-        let write = Write { batch, slot_ms, created_ms: self.created_ms, status: self.write_status.clone(), is_subsecond };
+        self.samples.store(batch.samples(), Ordering::Relaxed);
+        let write =
+            Write { batch: batch.into(), slot_ms, created_ms: self.created_ms, status: Arc::clone(&self.write_status), is_subsecond };
         queue::push(node, &self.workspace, self.hash, write);
     }
 }

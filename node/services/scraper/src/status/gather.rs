@@ -15,6 +15,8 @@ use model::time::format_duration;
 use scrape_config::source::Access;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+const DELAYED: &str = "its samples other than up are delayed, because the workspace is at its ingestion_rate and smaller jobs go first";
+
 /// Gathers the status. A workspace that has nothing to scrape has an empty one.
 ///
 /// # Errors
@@ -43,10 +45,13 @@ pub fn gather<'a>(node: &'a ScraperHandle, workspace: &'a str, filter: &'a Filte
             planned.unwrap_or_else(|| Owners::new(node.local.store_id(), node.local.is_fit(), &fit_others(node), workspace, list.version));
 
         let owners = owners.with_hosts(Hosts::of(node, workspace));
+        let mut delayed = BTreeSet::new();
         for announced in node.lists.reachable(node).into_iter().chain([node.lists.announcement(node).into()]) {
+            delayed.extend(announced.delayed_pools.get(workspace).into_iter().flatten().cloned());
             let Some(floor_ms) = announced.floors_ms.get(workspace) else { continue };
             report.problems.extend(slowed_pools(&list, *floor_ms, &name(StoreId(announced.store))));
         }
+        report.problems.extend(delayed.into_iter().map(|subject| Problem { subject, message: DELAYED.to_owned() }));
         let mut asked = BTreeSet::new();
         if filter.active && !list.pools.is_empty() {
             let placed = list.pools.values().flat_map(ListedPool::entries).filter(|entry| owners.hosts().of_target(entry).is_some());

@@ -260,7 +260,7 @@ async fn c18_a_series_that_fails_by_itself_is_held_while_later_rounds_are_sent()
     let status = world.sender.status("picky", |status| status.sent == 3).await;
     let held = status.held.unwrap();
     assert!(held.series == 1 && held.first_ms == first_ms && held.message.contains("odd"), "{held:?}");
-    assert_eq!(node.services.forward.troubled(), forward::Troubled { behind: vec![WORKSPACE.to_owned()], losses: Vec::new() });
+    assert_eq!((world.sender.behind(), node.services.forward.recent_losses()), (vec!["picky".to_owned()], Vec::new()));
 
     world.receivers.lock().get_mut("picky").unwrap().objection = Objection::Nothing;
     let status = world.drained("picky").await;
@@ -277,8 +277,8 @@ async fn a_refused_repeat_is_no_loss() {
     let status = world.drained("strict").await;
     assert_eq!((world.stored("strict"), status.sent, status.refused, &status.losses[..]), (all, 120, 0, &[][..]));
     assert_eq!(status.repeats[0].first_ms, now_ms - MINUTE_MS);
-    sleep(Duration::from_secs(1)).await;
-    assert_eq!(world.sender.node.services.forward.troubled(), forward::Troubled::default());
+    sleep(db_client::duty::Probe::OFTEN).await;
+    assert!(world.sender.is_untroubled());
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,6 +9,7 @@ mod memory;
 mod pauses;
 mod scrapes;
 mod takeover;
+mod watchdog;
 
 use alerting::alertmanager::definition::wrap;
 use alerting::alertmanager::view::AlertView;

@@ -6,6 +6,7 @@ use scrape_config::job::Protocol;
 use scrape_config::result::Body;
 use service_tests::TestNode;
 use service_tests::services::Services;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{advance, sleep};
@@ -20,6 +21,10 @@ struct StuckQueues;
 
 impl ScrapeQueues for StuckQueues {
     fn flush<'a>(&'a self, _: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(std::future::pending())
+    }
+
+    fn settled<'a>(&'a self, _: &'a str, _: i64) -> BoxFuture<'a, BTreeSet<u64>> {
         Box::pin(std::future::pending())
     }
 }

@@ -44,7 +44,7 @@ fn c16_slices_have_each_row_once_and_a_bounded_size() {
     let mut lines = Vec::new();
     let mut start = 0;
     while start < batch.rows.len() {
-        let slice = batch.slice_from(start);
+        let slice = batch.slice_from(start, usize::MAX);
         let request = batch.split_slice(&slice, &SplitRules::new(&admit, &generations, HASH_KEY), true).unwrap();
         assert!(request.bytes() <= batch.split_bytes(&slice, true) && request.bytes() < 5 << 20);
         assert_eq!(start % 7, 0, "a histogram stays whole");

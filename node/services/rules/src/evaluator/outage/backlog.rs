@@ -1,7 +1,7 @@
 //! Decides from successive reads whether the lag of a target shrinks. Reads no clock.
 
-use super::scope::TargetScope;
 use super::{Outage, SILENCE_MS_MAX};
+use db_client::TargetScope;
 use model::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! How far the alerts and recording rules of a group have been evaluated, where that differs from the group's cursor.
 
-use super::scope::TargetScope;
 use crate::evaluator::state::Cursor;
+use db_client::TargetScope;
 use model::{Labels, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,11 +2,11 @@
 
 use super::cursors::ScopeCursor;
 use super::inputs::InputWindow;
-use super::scope::TargetScope;
 use super::survey::{Coverage, Survey};
 use super::{Outage, SILENCE_MS_MAX};
 use crate::evaluator::slots::Schedule;
 use crate::evaluator::state::Cursor;
+use db_client::TargetScope;
 use model::Timestamp;
 use model::planted::{self, Bug};
 use std::sync::Arc;

@@ -2,10 +2,10 @@
 
 use super::cursors::{Pass, RuleCursors, RuleTurn, ScopeCursor, ScopeTurn};
 use super::needs::{Need, RuleNeeds};
-use super::scope::TargetScope;
 use super::{Outage, REPLAY_MS_MAX, SILENCE_MS_MAX, WAIT_MS_MAX};
 use crate::evaluator::slots::Schedule;
 use crate::evaluator::state::Cursor;
+use db_client::TargetScope;
 use model::Timestamp;
 use model::time::format_time;
 use std::collections::{BTreeMap, BTreeSet};

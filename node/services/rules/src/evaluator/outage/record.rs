@@ -73,6 +73,7 @@ impl Recovery {
         if record.observed != observed || (is_ongoing && record.compared_at.is_none_or(|at| at.elapsed() >= ASK_INTERVAL)) {
             let mut confirmed = confirm(node, leader, observed, &record).await;
             record.ongoing = confirmed.pop_if(|outage| outage.end_ms == Outage::ONGOING);
+            *self.ongoing_since_ms.lock() = record.ongoing.map(|outage| outage.start_ms);
             record.ended.extend(confirmed);
             record.observed = observed.to_vec();
             record.compared_at = Some(Instant::now());

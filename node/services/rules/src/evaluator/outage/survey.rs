@@ -4,12 +4,13 @@
 mod tests;
 
 use super::backlog::{Backlog, LATENCY_MS, Lag, STALL_MS, Shortfall};
-use super::scope::TargetScope;
 use super::{BacklogTimes, Outage, SILENCE_MS_MAX, WAIT_MS_MAX};
+use db_client::TargetScope;
 use model::Timestamp;
 use model::planted::{self, Bug};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
 
 /// The samples of this time before an outage show the interval of a series. No interval counts as longer.
 pub(super) const HISTORY_MS: i64 = 300_000;
@@ -112,6 +113,8 @@ pub(super) struct SurveyBuilder {
     /// How far the windows of the reading rules end before their slots. A series that lags by less is punctual for them.
     offset_ms: i64,
     targets: BTreeMap<TargetScope, TargetSeries>,
+    /// The keys of the scraped targets for which no samples of the outages are on their way.
+    pub(super) settled: Arc<BTreeSet<u64>>,
 }
 
 /// The result of one read of a selector. Its size depends on the number of targets, and not on that of series.
@@ -133,7 +136,7 @@ pub(super) struct Survey {
 impl SurveyBuilder {
     /// `outages` are in order, and have ended.
     pub(super) fn new(outages: Vec<Outage>, read_ms: Timestamp, offset_ms: i64) -> Self {
-        Self { outages, read_ms, offset_ms, targets: BTreeMap::new() }
+        Self { outages, read_ms, offset_ms, targets: BTreeMap::new(), settled: Arc::default() }
     }
 
     /// The times to read.
@@ -254,6 +257,7 @@ impl SurveyBuilder {
         for (scope, TargetSeries { mut coverage, lag, shortfalls }) in self.targets {
             // A wait that has ended does not begin again.
             let backlog = match previous.filter(|previous| previous.scopes.contains_key(&scope)) {
+                _ if self.settled.contains(&scope.key()) => None,
                 Some(previous) => {
                     let continued = previous.awaited.get(&scope).map(|backlog| backlog.after(lag, self.read_ms));
                     continued.or_else(|| is_open.then(|| Backlog::new(lag, None)))

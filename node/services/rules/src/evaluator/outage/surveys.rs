@@ -1,18 +1,18 @@
 //! Reads the surveys of a workspace's selectors, and shares them between its rule groups.
 
 use super::catalog::RuleCatalog;
-use super::scope::TargetScope;
 use super::survey::{HISTORY_MS, SampleTime, Survey, SurveyBuilder};
 use super::{BacklogTimes, Outage};
 use crate::RulesHandle;
 use db_client::CallError;
+use db_client::TargetScope;
 use db_client::query::{QueryFailure, QueryScope};
 use model::sample::is_stale;
 use model::{Labels, Matcher, Timestamp};
 use parking_lot::Mutex;
 use promql::RawSeries;
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -32,6 +32,15 @@ pub(super) struct Surveys {
     entries: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<SurveyEntry>>>>,
     reads: Semaphore,
     pub(super) backlogs: Mutex<BacklogTimes>,
+    settled: tokio::sync::Mutex<Option<SettledTargets>>,
+}
+
+/// The last answer of [`ScrapeQueues::settled`](db_client::scrape::ScrapeQueues::settled).
+#[derive(Debug)]
+struct SettledTargets {
+    since_ms: Timestamp,
+    asked_at: Instant,
+    keys: Arc<BTreeSet<u64>>,
 }
 
 #[derive(Debug)]
@@ -74,7 +83,7 @@ pub(super) struct SurveySelector<'a> {
 
 impl Default for Surveys {
     fn default() -> Self {
-        Self { entries: Mutex::default(), reads: Semaphore::new(CONCURRENT_READS), backlogs: Mutex::default() }
+        Self { entries: Mutex::default(), reads: Semaphore::new(CONCURRENT_READS), backlogs: Mutex::default(), settled: None.into() }
     }
 }
 
@@ -113,7 +122,10 @@ impl Surveys {
         let outages = entry.outages.iter().map(ended).collect();
         let read = async {
             let _permit = self.reads.acquire().await;
-            let builder = SurveyBuilder::new(outages, request.node.metadata.time().latest(), offset_ms);
+            // This precedes the read, so that the read sees all samples of the settled targets.
+            let settled = self.settled_targets(request).await;
+            let mut builder = SurveyBuilder::new(outages, request.node.metadata.time().latest(), offset_ms);
+            builder.settled = settled;
             read(request, selector.matchers, builder).await.map_err(CallError::unavailable)
         };
         let survey = match tokio::time::timeout_at(request.deadline, read)
@@ -143,6 +155,20 @@ impl Surveys {
         let survey = Arc::new(survey);
         entry.previous = Some(Arc::clone(&survey));
         Ok(Arc::clone(entry.survey.insert(survey)))
+    }
+
+    /// Returns the scraped targets that need no wait. The other workspaces that a rule reads may have targets with the same labels.
+    async fn settled_targets(&self, request: &SurveyRequest<'_>) -> Arc<BTreeSet<u64>> {
+        let has_ended = |last: &&Outage| last.end_ms != Outage::ONGOING && !last.is_refusal() && request.scope.sources.is_empty();
+        let queues = request.node.scrape_queues.get().and_then(Weak::upgrade);
+        let Some((last, queues)) = request.outages.last().filter(has_ended).zip(queues) else { return Arc::default() };
+        let mut known = self.settled.lock().await;
+        if let Some(known) = known.as_ref().filter(|known| known.since_ms == last.end_ms && known.asked_at.elapsed() < PAUSE) {
+            return Arc::clone(&known.keys);
+        }
+        let keys = tokio::time::timeout(PROBE_TIMEOUT, queues.settled(&request.scope.workspace.record.id, last.end_ms)).await;
+        let answer = SettledTargets { since_ms: last.end_ms, asked_at: Instant::now(), keys: keys.unwrap_or_default().into() };
+        Arc::clone(&known.insert(answer).keys)
     }
 
     /// Completes a survey, and notes the targets whose lag has shrunk.
