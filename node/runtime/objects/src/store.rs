@@ -37,6 +37,8 @@ const OBJECT_BYTES_MAX: usize = 128 << 20;
 const CAUSE_CHARS_MAX: usize = 1000;
 /// The errors of S3 and Azure for an object that must be restored before it can be read.
 const ARCHIVED_CODES: [&str; 3] = ["InvalidObjectState", "BlobArchived", "BlobBeingRehydrated"];
+/// Their errors for an object that an existing bucket lacks. Any other 404 can be that of a gateway, or of the bucket.
+const MISSING_CODES: [&str; 2] = ["NoSuchKey", "BlobNotFound"];
 
 /// A folder of the store. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -117,8 +119,14 @@ impl Store {
     async fn limited<T>(&self, operation: &'static str, name: &str, work: impl Future<Output = object_store::Result<T>>) -> Result<T> {
         match tokio::time::timeout(self.timeout, work).await {
             Ok(Ok(result)) => Ok(result),
-            Ok(Err(object_store::Error::NotFound { .. })) if matches!(operation, "read" | "delete") => {
-                Err(ObjectError::damaged(name, Fault::Missing))
+            Ok(Err(error @ object_store::Error::NotFound { .. })) if matches!(operation, "read" | "delete") => {
+                let is_clear = self.directory.is_none() && MISSING_CODES.iter().any(|code| error.to_string().contains(code));
+                let is_listed = async { if is_clear { Ok(false) } else { Box::pin(self.is_listed(name)).await } };
+                Err(match tokio::time::timeout(self.timeout, is_listed).await {
+                    Ok(Ok(false)) => ObjectError::damaged(name, Fault::Missing),
+                    Ok(Err(unlisted)) => failed(self.name, operation, name, unlisted),
+                    Ok(Ok(true)) | Err(_) => failed(self.name, operation, name, error),
+                })
             }
             Ok(Err(error)) if operation == "read" && ARCHIVED_CODES.iter().any(|code| error.to_string().contains(code)) => {
                 Err(ObjectError::damaged(name, Fault::Archived))
@@ -131,13 +139,30 @@ impl Store {
         }
     }
 
+    /// Whether the listing of its folder has an object. Fails if the store is away.
+    async fn is_listed(&self, name: &str) -> object_store::Result<bool> {
+        let path = self.path(name);
+        if let Some(root) = &self.directory {
+            return walk::exists(Arc::clone(root), path).await;
+        }
+        let folder = Path::from(path.as_ref().rsplit_once('/').map_or("", |(folder, _)| folder));
+        Ok(self.objects.list_with_delimiter(Some(&folder)).await?.objects.iter().any(|object| object.location == path))
+    }
+
     /// Writes an object, which is durable and complete or absent. Returns its size.
     ///
     /// # Errors
     /// The store refused, or did not answer in time.
     pub async fn put(&self, name: &str, bytes: Vec<u8>) -> Result<u64> {
         let size = bytes.len() as u64;
-        self.limited("write", name, Box::pin(self.objects.put(&self.path(name), bytes.into()))).await?;
+        let write = Box::pin(async {
+            // A write would create a directory that is away, and all earlier objects would then count as missing.
+            if self.directory.is_some() {
+                self.is_listed(name).await?;
+            }
+            self.objects.put(&self.path(name), bytes.into()).await
+        });
+        self.limited("write", name, write).await?;
         (self.count_written)(size);
         Ok(size)
     }

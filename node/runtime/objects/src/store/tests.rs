@@ -222,3 +222,53 @@ async fn temporary_files_are_removed_only_from_the_own_folder_and_only_if_confir
     store.remove_temporary_files(async { Ok::<(), &str>(()) }).await.unwrap();
     assert_eq!((temporary.map(exists), others.map(exists), exists("own/days")), ([false; 2], [true; 3], false));
 }
+
+fn listing(names: &[&str]) -> Option<Response> {
+    let entry = |name| format!("<Contents><Key>{name}</Key><Size>1</Size><LastModified>2020-01-01T00:00:00Z</LastModified></Contents>");
+    Some(format!("<ListBucketResult>{}</ListBucketResult>", names.iter().map(entry).collect::<String>()).into_response())
+}
+
+#[tokio::test]
+async fn an_object_is_missing_only_if_the_bucket_says_so_or_its_listing_lacks_it() {
+    fn gateway() -> Option<Response> {
+        Some((StatusCode::NOT_FOUND, "<html>default backend</html>").into_response())
+    }
+    type Respond = fn(usize) -> Option<Response>;
+    let table: [(Respond, bool, usize); 6] = [
+        (|_| error(404, "NoSuchKey"), true, 1),
+        (|earlier| if earlier == 0 { gateway() } else { listing(&["days/b"]) }, true, 2),
+        (|earlier| if earlier == 0 { gateway() } else { listing(&["days/a"]) }, false, 2),
+        (|earlier| if earlier == 0 { gateway() } else { error(403, "AccessDenied") }, false, 2),
+        (|_| gateway(), false, 2),
+        (|_| error(404, "NoSuchBucket"), false, 2),
+    ];
+    for (row, (respond, is_missing, requests)) in table.into_iter().enumerate() {
+        let server = Server::start(respond).await;
+        let error = s3(&server.config(60)).get("days/a").await.unwrap_err();
+        assert_eq!((error.is_missing(), error.is_damage(), server.uris().len()), (is_missing, is_missing, requests), "row {row}: {error}");
+        let deleted = s3(&Server::start(respond).await.config(60)).delete("days/a").await;
+        assert_eq!(deleted.is_ok(), is_missing, "row {row}: {deleted:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_directory_that_is_away_is_unreachable_and_is_not_created_again() {
+    let (dir, config) = (tempfile::tempdir().unwrap(), Server::start(|_| None).await.config(60));
+    let (root, away) = (dir.path().join("store"), dir.path().join("away"));
+    fs::create_dir(&root).unwrap();
+    let store = Store::open_at(&BackupLocation::Folder(root.clone()), &config, &Retries::new(Duration::ZERO)).unwrap();
+    store.put("days/a", vec![1]).await.unwrap();
+    assert!(store.get("days/b").await.unwrap_err().is_missing() && store.list("other").next().await == Ok(None));
+
+    fs::rename(&root, &away).unwrap();
+    let errors = [
+        store.get("days/a").await.unwrap_err(),
+        store.delete("days/a").await.unwrap_err(),
+        store.list("days").next().await.unwrap_err(),
+        store.folders().await.unwrap_err(),
+        store.put("days/b", vec![2]).await.unwrap_err(),
+    ];
+    assert!(errors.iter().all(|error| matches!(error, ObjectError::Store { .. })) && !root.exists(), "{errors:?}");
+    fs::rename(&away, &root).unwrap();
+    assert_eq!(store.get("days/a").await.unwrap(), [1][..]);
+}

@@ -37,16 +37,29 @@ pub(super) fn files(root: Arc<PathBuf>, folder: Path) -> BoxStream<'static, Resu
     stream::try_unfold(vec![(folder, 0)], next).try_flatten().boxed()
 }
 
-/// Reads one folder. One that does not exist is empty.
+/// Reads one folder. One that does not exist is empty, unless the store is away.
 pub(super) async fn entries(root: Arc<PathBuf>, folder: Path) -> Result<Entries> {
+    on_disk(move || read(&root, &folder)).await
+}
+
+/// Whether a file exists. Fails if the store is away.
+pub(super) async fn exists(root: Arc<PathBuf>, file: Path) -> Result<bool> {
+    on_disk(move || Ok(root.join(file.as_ref()).is_file() || check_root(&root).map(|()| false)?)).await
+}
+
+async fn on_disk<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T> {
     let failed = |source| Error::Generic { store: "folder", source };
-    task::blocking(move || read(&root, &folder)).await.map_err(|error| failed(error.into()))?.map_err(|error| failed(error.into()))
+    task::blocking(work).await.map_err(|error| failed(error.into()))?.map_err(|error| failed(error.into()))
+}
+
+fn check_root(root: &std::path::Path) -> io::Result<()> {
+    fs::read_dir(root).map(drop).map_err(|error| io::Error::other(format!("{}: {error}", root.display())))
 }
 
 fn read(root: &std::path::Path, folder: &Path) -> io::Result<Entries> {
     let mut entries = Entries::default();
     let directory = match fs::read_dir(root.join(folder.as_ref())) {
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(entries),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return check_root(root).map(|()| entries),
         directory => directory?,
     };
     for entry in directory {
