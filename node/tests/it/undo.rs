@@ -4,6 +4,7 @@ use crate::support::scrape::{json_of, write};
 use crate::support::{
     Caller, DAY_MS, Node, Secured, audit, backup_job, ctl, ctl_text, eventually, flotilla, free_ports, now_ms, request, run,
 };
+use base64::prelude::{BASE64_STANDARD, Engine};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -167,6 +168,11 @@ async fn every_document_reverts_with_its_secrets_and_needs_the_action_of_the_ori
         send(&node.owner, "POST", &format!("{shown_at}/rules/other"), "").await.expect(404);
         send(&node.owner, "POST", revert, "").await.success();
         assert_eq!(send(&node.owner, "GET", path, "").await.success().text(), original);
+        send(&reader, "DELETE", revert, "").await.expect(403);
+        let other_kind = if path == "forwarding" { "ingest-rules" } else { "forwarding" };
+        send(&node.owner, "DELETE", &format!("{shown_at}/{other_kind}"), "").await.expect(404);
+        send(&node.owner, "DELETE", revert, "").await.success();
+        send(&node.owner, "GET", &shown_at, "").await.expect(404);
     }
     let listed = send(&outsider, "GET", "versions", "").await.json();
     assert!(listed["data"]["versions"] == json!([]) && listed["warnings"][0].as_str().unwrap().contains("not shown"), "{listed}");
@@ -189,4 +195,33 @@ async fn every_document_reverts_with_its_secrets_and_needs_the_action_of_the_ori
     assert!(undone["state"] == "undone" && undone["author"].as_str().unwrap().ends_with("user/owner"), "{undone}");
     let records = json!(audit(&node.world, "").await).to_string();
     assert!(records.contains("POST /workspaces/{workspace}/undo/deletes/{removal}") && records.contains(r#""removal":"1""#), "{records}");
+}
+
+#[tokio::test]
+async fn the_tags_of_a_deleted_namespace_guard_its_versions_and_return_with_a_revert() {
+    let node = Secured::start(&[]).await;
+    let by_tag = json!({"StringEquals": {"aws:ResourceTag/team": "secret"}});
+    let statements = json!([{"Effect": "Allow", "Action": "aps:*", "Resource": "*"}, {"Effect": "Deny", "Action": "aps:*", "Resource": "*", "Condition": by_tag}]);
+    let denied = node.user("denied", statements).await;
+    let send = async |who: &Caller, method: &str, path: &str, body: &str| {
+        who.send_once(method.parse::<Method>().unwrap(), &format!("/workspaces/default/{path}"), body).await
+    };
+    let [_, path, first, second, _] = DOCUMENTS[0];
+    let created = json!({"name": "alerts", "data": BASE64_STANDARD.encode(first), "tags": {"team": "secret"}});
+    send(&node.owner, "POST", "rulegroupsnamespaces", &created.to_string()).await.success();
+    send(&node.owner, "PUT", path, second).await.success();
+    send(&node.owner, "DELETE", path, "").await.success();
+    for has_successor in [false, true] {
+        if has_successor {
+            send(&denied, "PUT", path, "groups: [{name: own, rules: [{record: c, expr: vector(1)}]}]").await.success();
+        }
+        assert_eq!(send(&denied, "GET", "versions", "").await.data()["versions"], json!([]));
+        for (method, path) in [("GET", "versions/1"), ("POST", "versions/1/rules/alerts"), ("DELETE", "versions/2/rules/alerts")] {
+            send(&denied, method, path, "").await.expect(404);
+        }
+    }
+    send(&denied, "DELETE", path, "").await.success();
+    assert_eq!(send(&denied, "GET", "versions", "").await.data()["versions"].as_array().unwrap().len(), 1);
+    send(&node.owner, "POST", "versions/1/rules/alerts", "").await.success();
+    send(&denied, "GET", path, "").await.expect(403);
 }

@@ -4,7 +4,7 @@
 
 use crate::routes::{
     AlertmanagerEndpoint, BackupEndpoint, ColdEndpoint, Endpoint, GrantEndpoint, IngestRulesEndpoint, Operation, PrometheusEndpoint,
-    ReadEndpoint, RetentionEndpoint, RulerEndpoint,
+    ReadEndpoint, RetentionEndpoint, RulerEndpoint, UndoEndpoint,
 };
 use auth::Action;
 
@@ -150,7 +150,7 @@ pub(crate) fn aliases(endpoint: Endpoint, has_group: bool, is_new: bool) -> &'st
         Endpoint::Ruler(R::PutSettings) => &[A::QueryMetrics],
         // Deleting a group rewrites its namespace, or deletes it with the last group.
         Endpoint::Ruler(R::DeleteGroups) if has_group => &[A::DeleteRuleGroupsNamespace, A::PutRuleGroupsNamespace],
-        Endpoint::Ruler(R::DeleteGroups) => &[A::DeleteRuleGroupsNamespace],
+        Endpoint::Ruler(R::DeleteGroups) | Endpoint::Undo(UndoEndpoint::PurgeVersion) => &[A::DeleteRuleGroupsNamespace],
         Endpoint::Control(Operation::DescribeRuleGroupsNamespace) => &[A::GetRulerConfig],
         Endpoint::Control(Operation::CreateRuleGroupsNamespace | Operation::PutRuleGroupsNamespace) => {
             &[A::PutRulerConfig, A::QueryMetrics, A::RemoteWrite]

@@ -157,7 +157,9 @@ impl Decider<'_> {
     }
 
     fn ask<T>(&self, subject: &Subject, action: Action, resource: &Resource, ask: impl FnOnce(&Question<'_>) -> T) -> T {
-        let resource_tags = super::subject::resource_tags(resource, self.meta);
+        let is_namespace = matches!(resource, Resource::Named(arn) if arn.resource.starts_with("rulegroupsnamespace/"));
+        let former_tags = subject.former_tags.clone().filter(|_| is_namespace);
+        let resource_tags = former_tags.unwrap_or_else(|| super::subject::resource_tags(resource, self.meta));
         let policy = subject.workspace.as_deref().and_then(self.resource_policy);
         let environment = Environment {
             resource_tags: &resource_tags,

@@ -32,6 +32,7 @@ use futures::FutureExt;
 use meta::MetaState;
 use meta::backup::RestoredSessions;
 use meta::grants::Author;
+use meta::versions::ConfigVersion;
 use model::limits::{CONTROL_BODY_BYTES_MAX, REQUEST_BODY_TIMEOUT};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -91,7 +92,21 @@ impl Granted {
     /// Whether a request to `endpoint` for a workspace, or for one of its rule groups namespaces, would be allowed.
     pub(crate) fn allows(&self, node: &ApiHandle, endpoint: Endpoint, action: Action, workspace: &str, namespace: Option<&str>) -> bool {
         let subject = Subject { namespace: namespace.map(str::to_owned), ..Subject::plain(action, Some(workspace), node.gate().home()) };
-        self.ask(node, |decider, _| decider.decide(Some(endpoint), &subject).is_allowed()).unwrap_or(true)
+        self.allows_subject(node, endpoint, &subject)
+    }
+
+    /// As [`Self::allows`], for the document of a version. A deleted namespace must also be allowed with the tags that it had.
+    pub(crate) fn allows_version(&self, node: &ApiHandle, endpoint: Endpoint, action: Action, id: &str, version: &ConfigVersion) -> bool {
+        let namespace = version.document.namespace().map(str::to_owned);
+        let current = Subject { namespace, ..Subject::plain(action, Some(id), node.gate().home()) };
+        let former = version.deletion.as_ref().map(|deletion| Subject { former_tags: Some(deletion.tags.clone()), ..current.clone() });
+        let has_successor = |name| node.cluster().meta().workspace(id).is_some_and(|one| one.record.service.rules.contains_key(name));
+        let current = Some(current).filter(|_| former.is_none() || version.document.namespace().is_some_and(has_successor));
+        current.into_iter().chain(former).all(|subject| self.allows_subject(node, endpoint, &subject))
+    }
+
+    fn allows_subject(&self, node: &ApiHandle, endpoint: Endpoint, subject: &Subject) -> bool {
+        self.ask(node, |decider, _| decider.decide(Some(endpoint), subject).is_allowed()).unwrap_or(true)
     }
 
     /// Calls `ask` with the decider and the subject of the request. Returns none if access is not controlled.

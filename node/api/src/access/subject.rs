@@ -32,6 +32,8 @@ pub struct Subject {
     pub request_tags: BTreeMap<String, String>,
     /// Names of tags that the request takes away.
     pub removed_tags: Vec<String>,
+    /// For a version of a deleted namespace, the tags that take the place of the namespace's own.
+    pub former_tags: Option<BTreeMap<String, String>>,
 }
 
 /// The member of a body that names what is to be made.
@@ -111,6 +113,7 @@ impl Subject {
             has_group: false,
             request_tags: BTreeMap::new(),
             removed_tags: Vec::new(),
+            former_tags: None,
         }
     }
 
@@ -124,7 +127,7 @@ impl Subject {
         let id = workspace.cloned().unwrap_or_default();
         let namespace = match route.endpoint {
             Endpoint::Control(Operation::CreateRuleGroupsNamespace) => user_json::parse::<Named>(body).ok().and_then(|named| named.name),
-            Endpoint::Control(_) | Endpoint::Ruler(_) => path.get("name").cloned(),
+            Endpoint::Control(_) | Endpoint::Ruler(_) | Endpoint::Undo(_) => path.get("name").cloned(),
             _ => None,
         };
         let resource = match action.resource_type() {
@@ -148,6 +151,7 @@ impl Subject {
             has_group: path.contains_key("group"),
             request_tags,
             removed_tags,
+            former_tags: None,
         }
     }
 }

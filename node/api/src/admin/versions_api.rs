@@ -1,11 +1,12 @@
-//! `versions` of a workspace: lists and shows what its configuration was, and turns a revert into the request that stores it again.
+//! `versions` of a workspace: lists, shows and purges what its configuration was, and turns a revert into the request that stores it again.
 
 use super::forwarding_api::without_secrets;
 use super::rule_lists::success;
 use super::undo_api::{hidden_warning, newest_workspace};
 use crate::ApiHandle;
-use crate::access::Granted;
+use crate::access::{Granted, change};
 use crate::http::error::{ApiError, ErrorType};
+use crate::prometheus::admin_api::api_error;
 use crate::prometheus::ruler::unavailable;
 use crate::routes::{AlertmanagerEndpoint, Endpoint, ForwardingEndpoint, IngestRulesEndpoint, RulerEndpoint};
 use alerting::alertmanager::definition::{self, Definition};
@@ -21,6 +22,7 @@ use base64::engine::general_purpose::STANDARD;
 use cluster::contents;
 use meta::content::Content;
 use meta::forwarding::DOCUMENT_ID;
+use meta::removal::RemovalCommand;
 use meta::state::WorkspaceRecord;
 use meta::versions::{ConfigDocument, ConfigVersion};
 use model::labels::quote;
@@ -30,6 +32,7 @@ use serde_json::json;
 use similar::TextDiff;
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
+use storage::removals;
 
 /// After this time, the rest of a diff is no longer minimal.
 const DIFF_TIME_MAX: Duration = Duration::from_secs(1);
@@ -38,14 +41,14 @@ const DIFF_TIME_MAX: Duration = Duration::from_secs(1);
 pub(crate) async fn list(node: &ApiHandle, id: &str, granted: &Granted) -> Result<Response, ApiError> {
     let workspace = newest_workspace(node, id).await?;
     let all = &workspace.service.versions.list;
-    let visible: Vec<_> = all.iter().rev().filter(|version| may_read(node, granted, id, &version.document)).map(shown).collect();
+    let visible: Vec<_> = all.iter().rev().filter(|version| may_read(node, granted, id, version)).map(shown).collect();
     Ok(success(json!({"versions": visible}), hidden_warning(all.len() - visible.len())))
 }
 
 /// Shows one version, and compares it with the current configuration.
 pub(crate) async fn show(node: &ApiHandle, id: &str, number: &str, granted: &Granted) -> Result<Response, ApiError> {
     let workspace = newest_workspace(node, id).await?;
-    let version = find(&workspace, number, |document| may_read(node, granted, id, document))?.clone();
+    let version = find(&workspace, number, |version| may_read(node, granted, id, version))?.clone();
     let earlier = read(node, &workspace, &version.document, &version.content).await?;
     let current = match version.document.content(&workspace.service) {
         Some(content) => Some(read(node, &workspace, &version.document, &content).await?),
@@ -63,11 +66,36 @@ pub(crate) async fn show(node: &ApiHandle, id: &str, number: &str, granted: &Gra
     Ok(success(json!(node.cluster().compute(compare).await.map_err(unavailable)?), None))
 }
 
+/// Removes a version at once. `url_path` must be its `revertPath`, whose kind has decided which action the caller needs.
+pub(crate) async fn purge(
+    node: &ApiHandle,
+    path: &HashMap<String, String>,
+    url_path: &str,
+    granted: &Granted,
+) -> Result<Response, ApiError> {
+    let part = |name: &str| path.get(name).map_or("", String::as_str);
+    let (id, name) = (part("workspace"), path.get("name").map(String::as_str));
+    let workspace = newest_workspace(node, id).await?;
+    let (endpoint, action) = (Endpoint::Ruler(RulerEndpoint::DeleteGroups), Action::DeleteRulerConfig);
+    let is_meant = |version: &ConfigVersion| match name {
+        Some(_) => version.document.namespace() == name && granted.allows_version(node, endpoint, action, id, version),
+        None => version.document.namespace().is_none() && url_path.rsplit('/').next() == Some(kind_of(version)),
+    };
+    let version = find(&workspace, part("version"), is_meant)?;
+    if node.cluster().meta().get().level < meta::LEVEL_SAFE_UNDO {
+        return Err(unavailable("a version can be purged once all nodes are upgraded"));
+    }
+    let origin = removals::origin(node.cluster(), change::author());
+    removals::change(node.cluster(), id, origin, RemovalCommand::PurgeVersion { version: version.id }).await.map_err(api_error)?;
+    Ok(success(json!(shown(version)), None))
+}
+
 /// Gives the request of a revert the stored version as its body. The handler of `endpoint` then treats it like any other upload.
 pub(crate) async fn as_upload(
     node: &ApiHandle,
     endpoint: Endpoint,
     path: &HashMap<String, String>,
+    granted: &Granted,
     request: Request<Body>,
 ) -> Result<Request<Body>, ApiError> {
     let part = |name: &str| path.get(name).map_or("", String::as_str);
@@ -78,7 +106,11 @@ pub(crate) async fn as_upload(
         _ => (ConfigDocument::Forwarding, "application/yaml"),
     };
     let workspace = newest_workspace(node, part("workspace")).await?;
-    let version = find(&workspace, part("version"), |document| *document == expected)?;
+    // The gate knows only the tags that a namespace has now.
+    let is_allowed = |version: &ConfigVersion| {
+        expected.namespace().is_none() || granted.allows_version(node, endpoint, Action::PutRulerConfig, &workspace.id, version)
+    };
+    let version = find(&workspace, part("version"), |version| version.document == expected && is_allowed(version))?;
     let bytes = read(node, &workspace, &expected, &version.content).await?;
     let (mut head, _) = request.into_parts();
     head.headers.remove(CONTENT_ENCODING);
@@ -90,17 +122,17 @@ pub(crate) async fn as_upload(
 fn find<'w>(
     workspace: &'w WorkspaceRecord,
     number: &str,
-    is_meant: impl Fn(&ConfigDocument) -> bool,
+    is_meant: impl Fn(&ConfigVersion) -> bool,
 ) -> Result<&'w ConfigVersion, ApiError> {
-    let found = workspace.service.versions.list.iter().find(|version| number.parse() == Ok(version.id) && is_meant(&version.document));
+    let found = workspace.service.versions.list.iter().find(|version| number.parse() == Ok(version.id) && is_meant(version));
     found.ok_or_else(|| {
         ApiError::new(ErrorType::NotFound, format!("there is no such version {} in workspace {}", quote(number), workspace.id))
     })
 }
 
-/// Whether the caller may read the current form of a document.
-fn may_read(node: &ApiHandle, granted: &Granted, id: &str, document: &ConfigDocument) -> bool {
-    let (endpoint, action) = match document {
+/// Whether the caller may read the document of a version.
+fn may_read(node: &ApiHandle, granted: &Granted, id: &str, version: &ConfigVersion) -> bool {
+    let (endpoint, action) = match version.document {
         ConfigDocument::Rules(_) => (Endpoint::Ruler(RulerEndpoint::GetGroups), Action::GetRulerConfig),
         ConfigDocument::Alertmanager => {
             (Endpoint::Alertmanager(AlertmanagerEndpoint::GetConfiguration), Action::DescribeAlertManagerDefinition)
@@ -108,11 +140,7 @@ fn may_read(node: &ApiHandle, granted: &Granted, id: &str, document: &ConfigDocu
         ConfigDocument::IngestRules => (Endpoint::IngestRules(IngestRulesEndpoint::GetIngestRules), Action::GetIngestRules),
         ConfigDocument::Forwarding => (Endpoint::Forwarding(ForwardingEndpoint::GetDestinations), Action::QueryMetrics),
     };
-    granted.allows(node, endpoint, action, id, namespace_of(document))
-}
-
-fn namespace_of(document: &ConfigDocument) -> Option<&str> {
-    if let ConfigDocument::Rules(name) = document { Some(name) } else { None }
+    granted.allows_version(node, endpoint, action, id, version)
 }
 
 /// Returns a document as it was uploaded, with its secrets.
@@ -153,14 +181,17 @@ fn names(document: &ConfigDocument, bytes: &[u8]) -> BTreeSet<String> {
     names.unwrap_or_default()
 }
 
-fn shown(version: &ConfigVersion) -> Version {
-    let kind = match version.document {
+fn kind_of(version: &ConfigVersion) -> &'static str {
+    match version.document {
         ConfigDocument::Rules(_) => "rules",
         ConfigDocument::Alertmanager => "alertmanager",
         ConfigDocument::IngestRules => "ingest-rules",
         ConfigDocument::Forwarding => "forwarding",
-    };
-    let namespace = namespace_of(&version.document);
+    }
+}
+
+fn shown(version: &ConfigVersion) -> Version {
+    let (kind, namespace) = (kind_of(version), version.document.namespace());
     Version {
         id: version.id,
         kind: kind.to_owned(),

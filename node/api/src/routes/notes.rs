@@ -63,6 +63,7 @@ impl Endpoint {
             Self::Backup(B::Resume) => "Takes `skipDamaged`.",
             Self::Undo(UndoEndpoint::UndoRemoval) => "Undoes a removal, and returns when all shards have done so.",
             Self::Undo(UndoEndpoint::PurgeRemoval) => "Makes a removal final.",
+            Self::Undo(UndoEndpoint::PurgeVersion) => "Removes a version at once.",
             Self::Undo(_) => "Shows only what the caller may read.",
             Self::Sts => "STS, which authenticates its own requests.",
             Self::Ui(UiEndpoint::Caller) => "Every principal has this action. Takes `workspace`.",

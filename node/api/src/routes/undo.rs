@@ -14,6 +14,7 @@ pub enum UndoEndpoint {
     PurgeRemoval,
     ListVersions,
     GetVersion,
+    PurgeVersion,
 }
 
 const fn row(methods: MethodFilter, path: &'static str, action: Action, endpoint: E) -> Route {
@@ -27,8 +28,12 @@ const fn revert(path: &'static str, action: Action, endpoint: Endpoint) -> Route
 const DELETE: &str = "/workspaces/{workspace}/undo/deletes/{removal}";
 const RETENTION: &str = "/workspaces/{workspace}/undo/retention/{removal}";
 const RETENTION_RULE: &str = "/workspaces/{workspace}/undo/retention-rules/{removal}";
+const RULES: &str = "/workspaces/{workspace}/versions/{version}/rules/{name}";
+const ALERTMANAGER: &str = "/workspaces/{workspace}/versions/{version}/alertmanager";
+const INGEST_RULES: &str = "/workspaces/{workspace}/versions/{version}/ingest-rules";
+const FORWARDING: &str = "/workspaces/{workspace}/versions/{version}/forwarding";
 
-pub(super) static ROUTES: [Route; 13] = [
+pub(super) static ROUTES: [Route; 17] = [
     row(MethodFilter::GET, "/workspaces/{workspace}/undo", Action::DescribeWorkspace, E::ListRemovals),
     row(MethodFilter::POST, DELETE, Action::DeleteSeries, E::UndoRemoval),
     row(MethodFilter::DELETE, DELETE, Action::CleanTombstones, E::PurgeRemoval),
@@ -38,20 +43,12 @@ pub(super) static ROUTES: [Route; 13] = [
     row(MethodFilter::DELETE, RETENTION_RULE, Action::PutRetentionRules, E::PurgeRemoval),
     row(MethodFilter::GET, "/workspaces/{workspace}/versions", Action::DescribeWorkspace, E::ListVersions),
     row(MethodFilter::GET, "/workspaces/{workspace}/versions/{version}", Action::DescribeWorkspace, E::GetVersion),
-    revert("/workspaces/{workspace}/versions/{version}/rules/{name}", Action::PutRulerConfig, Endpoint::Ruler(RulerEndpoint::PutNamespace)),
-    revert(
-        "/workspaces/{workspace}/versions/{version}/alertmanager",
-        Action::PutAlertManagerDefinition,
-        Endpoint::Alertmanager(AlertmanagerEndpoint::SetConfiguration),
-    ),
-    revert(
-        "/workspaces/{workspace}/versions/{version}/ingest-rules",
-        Action::PutIngestRules,
-        Endpoint::IngestRules(IngestRulesEndpoint::PutIngestRules),
-    ),
-    revert(
-        "/workspaces/{workspace}/versions/{version}/forwarding",
-        Action::PutForwarding,
-        Endpoint::Forwarding(ForwardingEndpoint::PutDestinations),
-    ),
+    revert(RULES, Action::PutRulerConfig, Endpoint::Ruler(RulerEndpoint::PutNamespace)),
+    row(MethodFilter::DELETE, RULES, Action::DeleteRulerConfig, E::PurgeVersion),
+    revert(ALERTMANAGER, Action::PutAlertManagerDefinition, Endpoint::Alertmanager(AlertmanagerEndpoint::SetConfiguration)),
+    row(MethodFilter::DELETE, ALERTMANAGER, Action::DeleteAlertManagerDefinition, E::PurgeVersion),
+    revert(INGEST_RULES, Action::PutIngestRules, Endpoint::IngestRules(IngestRulesEndpoint::PutIngestRules)),
+    row(MethodFilter::DELETE, INGEST_RULES, Action::PutIngestRules, E::PurgeVersion),
+    revert(FORWARDING, Action::PutForwarding, Endpoint::Forwarding(ForwardingEndpoint::PutDestinations)),
+    row(MethodFilter::DELETE, FORWARDING, Action::PutForwarding, E::PurgeVersion),
 ];

@@ -31,7 +31,7 @@ pub(super) async fn dispatch(
     trail: &mut Trail,
 ) -> Response {
     let is_revert = path.contains_key("version") && !matches!(endpoint, Endpoint::Undo(_));
-    let request = if is_revert { Box::pin(versions_api::as_upload(node, endpoint, path, request)).await } else { Ok(request) };
+    let request = if is_revert { Box::pin(versions_api::as_upload(node, endpoint, path, &granted, request)).await } else { Ok(request) };
     let request = match request {
         Ok(request) => request,
         Err(error) => return error.into_response(),
@@ -134,6 +134,7 @@ async fn undo(
         UndoEndpoint::UndoRemoval | UndoEndpoint::PurgeRemoval => undo_api::decide(node, endpoint, id, uri.path()).await,
         UndoEndpoint::ListVersions => versions_api::list(node, id, granted).await,
         UndoEndpoint::GetVersion => versions_api::show(node, id, part("version"), granted).await,
+        UndoEndpoint::PurgeVersion => versions_api::purge(node, path, uri.path(), granted).await,
     }
 }
 

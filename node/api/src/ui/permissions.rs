@@ -47,7 +47,10 @@ fn decide(decider: &Decider<'_>, action: Action, workspace: &str, namespace: &st
     let takes_namespace = action.resource_type() == ResourceType::RuleGroupsNamespace || matches!(endpoint, Some(Endpoint::Ruler(_)));
     let namespace = (takes_namespace && !namespace.is_empty()).then(|| namespace.to_owned());
     let (request_tags, removed_tags) = (BTreeMap::new(), Vec::new());
-    decider.decide(endpoint, &Subject { action, resource, workspace, namespace, has_group: false, request_tags, removed_tags })
+    decider.decide(
+        endpoint,
+        &Subject { action, resource, workspace, namespace, has_group: false, request_tags, removed_tags, former_tags: None },
+    )
 }
 
 fn workspace_of(params: &Params) -> &str {

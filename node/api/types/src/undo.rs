@@ -40,7 +40,7 @@ pub struct Version {
     pub replaced_by: Option<String>,
     /// When.
     pub replaced_at: String,
-    /// Relative to the workspace. POST makes this version the current one.
+    /// Relative to the workspace. POST makes this version the current one, and DELETE removes it.
     pub revert_path: String,
 }
 

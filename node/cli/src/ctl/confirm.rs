@@ -3,6 +3,7 @@
 use super::alertmanager::{AlertmanagerArgs, AlertmanagerCommand};
 use super::rules::{RulesArgs, RulesCommand};
 use super::versioned::Tag;
+use super::versions::{VersionsArgs, VersionsCommand};
 use super::{Caller, CtlError, RecoverData, apply, backup, cold, cost, forward, ingest_rules, recover, retention, rules, undo};
 use crate::args::{CtlArgs, CtlCommand};
 use api_types::cluster::{Node, NodeState};
@@ -69,6 +70,9 @@ fn loss(args: &CtlArgs, recover_data: RecoverData) -> Result<Option<String>, Ctl
             CtlCommand::Retention(command) => retention::loss(&Caller::new(args)?, command).await,
             CtlCommand::IngestRules(command) => ingest_rules::loss(&Caller::new(args)?, command).await,
             CtlCommand::Undo(command) => undo::loss(&Caller::new(args)?, command).await,
+            CtlCommand::Versions(VersionsArgs { workspace, command: VersionsCommand::Purge { id } }) => {
+                Ok(Some(format!("Version {id} of workspace {workspace} will be removed, and can no longer be reverted to.")))
+            }
             CtlCommand::Cost(command) => cost::loss(args, command).await,
             CtlCommand::Apply(command) => apply::loss(args, command).await,
             CtlCommand::Backup(command) => backup::loss(&Caller::new(args)?, command).await,

@@ -1,4 +1,4 @@
-//! `flotilla ctl versions`: lists, shows, compares and reverts earlier versions of the configuration of a workspace.
+//! `flotilla ctl versions`: lists, shows, compares, reverts and purges earlier versions of the configuration of a workspace.
 
 use super::alertmanager::{AlertmanagerArgs, AlertmanagerCommand};
 use super::alerts::show::{escaped, table};
@@ -47,19 +47,32 @@ pub enum VersionsCommand {
         #[arg(value_name = "VERSION")]
         id: u64,
     },
+    /// Remove a version at once, as when it has a leaked secret.
+    Purge {
+        /// ID of the version.
+        #[arg(value_name = "VERSION")]
+        id: u64,
+    },
 }
 
 pub(super) async fn run(args: &CtlArgs, VersionsArgs { workspace, command }: &VersionsArgs) -> Result<String, CtlError> {
     let caller = Caller::new(args)?;
-    let (VersionsCommand::Show { id } | VersionsCommand::Diff { id } | VersionsCommand::Revert { id }) = *command else {
+    let (VersionsCommand::Show { id } | VersionsCommand::Diff { id } | VersionsCommand::Revert { id } | VersionsCommand::Purge { id }) =
+        *command
+    else {
         let data = list(&caller, workspace).await?;
         return Ok(if args.json { data.to_string() } else { show_list(&field::<Vec<_>>(&data, "versions")?) });
     };
     let details = details(&caller, workspace, id).await?;
+    let own_path = format!("workspaces/{}/{}", escape(workspace), details.version.revert_path);
     let text = match command {
         VersionsCommand::Revert { .. } => {
-            caller.ask_confirmed(Method::POST, &format!("workspaces/{}/{}", escape(workspace), details.version.revert_path), &[]).await?;
+            caller.ask_confirmed(Method::POST, &own_path, &[]).await?;
             format!("reverted {} to version {id}", name(&details.version))
+        }
+        VersionsCommand::Purge { .. } => {
+            caller.ask_confirmed(Method::DELETE, &own_path, &[]).await?;
+            format!("purged version {id} of {}", name(&details.version))
         }
         VersionsCommand::Diff { .. } if details.diff.is_empty() => "no difference, unless in secrets".to_owned(),
         VersionsCommand::Diff { .. } => details.diff.clone(),

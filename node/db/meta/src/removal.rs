@@ -4,11 +4,14 @@
 
 use crate::clock::is_ahead;
 use crate::retention::{DAY_MS, StoredMatcher};
+use crate::{LEVEL_SAFE_UNDO, MetaState};
 use model::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// The selectors of the pending deletes of a workspace, and the number of its other pending removals. Beyond this, the oldest become final.
-pub const PENDING_SELECTORS_MAX: usize = 256;
+/// The selectors of the pending deletes of a workspace. Beyond this, a delete is refused.
+pub const PENDING_SELECTORS_MAX: usize = 512;
+/// Its other pending removals, and before [`LEVEL_SAFE_UNDO`](crate::LEVEL_SAFE_UNDO) those selectors. Beyond this, the oldest become final.
+pub(crate) const PENDING_MAX: usize = 256;
 /// The bytes that are kept of the selectors of one delete, for display.
 pub const SELECTORS_BYTES_MAX: usize = 1024;
 /// How many removals stay listed after their end, and for how long after their window.
@@ -88,7 +91,7 @@ impl FinalCause {
             Self::Window => "the time of --storage.undo-window has passed",
             Self::Purged => "it was purged",
             Self::LowDisk => "a node was down to twice --storage.min-free",
-            Self::TooMany => "the workspace had too many pending deletes",
+            Self::TooMany => "the workspace had too many pending removals",
         }
     }
 }
@@ -141,6 +144,12 @@ impl Removal {
         if let Removed::Retention { from_ms, .. } = self.removed { self.is_pending().then_some(from_ms) } else { None }
     }
 
+    /// The days that it gives the retention rule with these matchers, while it is pending.
+    pub(crate) fn pending_rule_days(&self, of: &[StoredMatcher]) -> Option<u32> {
+        let Removed::RetentionRule { matchers, days, .. } = &self.removed else { return None };
+        (self.is_pending() && matchers == of).then_some(*days)
+    }
+
     fn selector_count(&self) -> usize {
         if let Removed::Series { count, .. } = self.removed { count } else { 1 }
     }
@@ -172,6 +181,11 @@ pub enum RemovalCommand {
     },
     /// Makes all pending removals final, except lowered retentions.
     PurgeDeletes,
+    /// Removes an earlier version of the configuration, from feature level 13 on.
+    PurgeVersion {
+        /// Its ID.
+        version: u64,
+    },
     /// Makes the removals final that are due, and forgets old removals and versions. The origin has the safe time.
     Expire,
     /// Records the retention flag of a node of `flotilla prometheus`, and gives the workspace the longest of all nodes.
@@ -229,8 +243,7 @@ impl Removals {
     /// Returns the pending removal under which a retention rule deletes.
     #[must_use]
     pub fn of_rule(&self, of: &[StoredMatcher]) -> Option<u64> {
-        let is_of_rule = |removal: &Removal| matches!(&removal.removed, Removed::RetentionRule { matchers, .. } if matchers == of);
-        self.list.iter().rfind(|removal| removal.is_pending() && is_of_rule(removal)).map(|removal| removal.id)
+        self.list.iter().rfind(|removal| removal.pending_rule_days(of).is_some()).map(|removal| removal.id)
     }
 
     /// Whether [`RemovalCommand::Expire`] would change something.
@@ -242,8 +255,25 @@ impl Removals {
         })
     }
 
-    pub(crate) fn add(&mut self, removed: Removed, origin: &ChangeOrigin, recoveries: usize) {
-        self.last_id = self.last_id(recoveries) + 1;
+    /// Returns why there is no room for a further delete. The first always fits.
+    pub(crate) fn refuses(&self, removed: &Removed) -> Option<String> {
+        let Removed::Series { count, .. } = removed else { return None };
+        let open: usize = self.open(true).map(Removal::selector_count).sum();
+        (open > 0 && open + count > PENDING_SELECTORS_MAX).then(|| {
+            format!(
+                "the pending deletes of the workspace have {open} of at most {PENDING_SELECTORS_MAX} selectors; wait for their undo window, \
+                 or make them final with `flotilla ctl undo ID --purge` or clean_tombstones"
+            )
+        })
+    }
+
+    /// The deletes that have not ended, or the other such removals.
+    fn open(&self, of_deletes: bool) -> impl Iterator<Item = &Removal> {
+        self.list.iter().filter(move |removal| !removal.has_ended() && matches!(removal.removed, Removed::Series { .. }) == of_deletes)
+    }
+
+    pub(crate) fn add(&mut self, removed: Removed, origin: &ChangeOrigin, meta: &MetaState) {
+        self.last_id = self.last_id(meta.recoveries.len()) + 1;
         let until_ms = origin.now_ms.saturating_add(origin.window_ms);
         let state = if origin.window_ms > 0 { RemovalState::Pending } else { RemovalState::Final(FinalCause::Window) };
         if let Removed::Retention { from_ms, .. } = removed
@@ -253,7 +283,9 @@ impl Removals {
             self.former_retention = Some(FormerRetention { retention_ms, until_ms: until_ms.saturating_add(REFILLABLE_MS) });
         }
         self.list.push(Removal { id: self.last_id, removed, author: origin.author.clone(), at_ms: origin.now_ms, until_ms, state });
-        self.limit(true);
+        if meta.level < LEVEL_SAFE_UNDO {
+            self.limit(true);
+        }
         self.limit(false);
         self.trim();
     }
@@ -262,10 +294,9 @@ impl Removals {
     /// for a shard to undo them.
     fn limit(&mut self, of_deletes: bool) {
         loop {
-            let is_of_kind = |removal: &&Removal| matches!(removal.removed, Removed::Series { .. }) == of_deletes;
-            let open: Vec<&Removal> = self.list.iter().filter(|removal| !removal.has_ended()).filter(is_of_kind).collect();
-            let is_crowded = open.iter().map(|removal| removal.selector_count()).sum::<usize>() > PENDING_SELECTORS_MAX;
-            let may_go = |removal: &&&Removal| removal.is_pending() && (removal.id < self.last_id || open.len() > PENDING_SELECTORS_MAX);
+            let open: Vec<&Removal> = self.open(of_deletes).collect();
+            let is_crowded = open.iter().map(|removal| removal.selector_count()).sum::<usize>() > PENDING_MAX;
+            let may_go = |removal: &&&Removal| removal.is_pending() && (removal.id < self.last_id || open.len() > PENDING_MAX);
             let Some(id) = open.iter().find(may_go).filter(|_| is_crowded).map(|oldest| oldest.id) else { return };
             self.finalize(FinalCause::TooMany, |removal| removal.id == id);
         }

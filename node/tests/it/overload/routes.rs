@@ -36,8 +36,8 @@ const BOUNDED: &str = "BuildInfo Features ActiveQueries CancelQuery DeleteSeries
     DeleteAlertManagerDefinition DescribeLoggingConfiguration DeleteLoggingConfiguration DescribeQueryLoggingConfiguration
     DeleteQueryLoggingConfiguration ListScrapers GetDefaultScraperConfiguration DescribeScraper DeleteScraper
     DescribeScraperLoggingConfiguration DeleteScraperLoggingConfiguration CreateAnomalyDetector ListAnomalyDetectors PutAnomalyDetector
-    DescribeAnomalyDetector DeleteAnomalyDetector ListRemovals UndoRemoval PurgeRemoval ListVersions GetVersion TakeOverGrants
-    ListKeptAddresses EndKeptAddresses";
+    DescribeAnomalyDetector DeleteAnomalyDetector ListRemovals UndoRemoval PurgeRemoval ListVersions GetVersion PurgeVersion
+    TakeOverGrants ListKeptAddresses EndKeptAddresses";
 
 /// Returns the innermost name of the endpoint of a route.
 fn name_of(route: &Route) -> String {

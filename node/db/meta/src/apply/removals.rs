@@ -4,9 +4,10 @@
 mod tests;
 
 use crate::removal::{ChangeOrigin, FinalCause, Removal, RemovalCommand, RemovalState, Removed};
-use crate::retention::RetentionRecord;
+use crate::retention::{RetentionRecord, StoredMatcher};
+use crate::service::ServiceRecord;
 use crate::state::WorkspaceRecord;
-use crate::{MetaCommand, MetaResponse, MetaState};
+use crate::{LEVEL_SAFE_UNDO, MetaCommand, MetaResponse, MetaState};
 use std::collections::BTreeMap;
 
 impl MetaState {
@@ -43,14 +44,17 @@ impl MetaState {
     pub(super) fn change_removals(&mut self, id: String, origin: &ChangeOrigin, command: RemovalCommand) -> MetaResponse {
         let Some(before) = self.workspaces.get(&id) else { return MetaResponse::NotFound { id } };
         let mut workspace = before.clone();
-        let removals = &mut workspace.service.removals;
+        let (removals, is_safe) = (&mut workspace.service.removals, self.level >= LEVEL_SAFE_UNDO);
         match command {
             RemovalCommand::Delete { removed } => {
                 if !removals.list.iter().any(|known| known.at_ms == origin.now_ms && known.removed == removed) {
-                    removals.add(removed, origin, self.recoveries.len());
+                    if let Some(reason) = removals.refuses(&removed).filter(|_| is_safe && origin.window_ms > 0) {
+                        return MetaResponse::Full { id, reason };
+                    }
+                    removals.add(removed, origin, self);
                 }
             }
-            RemovalCommand::Undo { removal } => undo(&mut workspace, removal),
+            RemovalCommand::Undo { removal } => undo(&mut workspace, removal, is_safe),
             RemovalCommand::ConfirmUndo { removal } => {
                 let undoing = removals.list.iter_mut().find(|known| known.id == removal && known.state == RemovalState::Undoing);
                 undoing.into_iter().for_each(|known| known.state = RemovalState::Undone);
@@ -59,8 +63,14 @@ impl MetaState {
                 // The undo of an earlier, longer retention would bring the purged samples back.
                 let purged_ms = removals.get(removal).and_then(Removal::pending_retention_ms);
                 let is_longer = |known: &Removal| purged_ms.is_some() && known.id < removal && known.pending_retention_ms() >= purged_ms;
-                removals.finalize(FinalCause::Purged, |known| known.id == removal || is_longer(known));
+                let purged = removals.get(removal).filter(|purged| is_safe && purged.is_pending()).map(|purged| purged.removed.clone());
+                let is_covered = |known: &Removal| {
+                    let Some(Removed::RetentionRule { matchers, days, .. }) = &purged else { return false };
+                    known.id < removal && known.pending_rule_days(matchers) >= Some(*days)
+                };
+                removals.finalize(FinalCause::Purged, |known| known.id == removal || is_longer(known) || is_covered(known));
             }
+            RemovalCommand::PurgeVersion { version } => workspace.service.versions.list.retain(|known| known.id != version),
             RemovalCommand::PurgeDeletes => removals.finalize(FinalCause::Purged, |known| known.pending_retention_ms().is_none()),
             RemovalCommand::Expire => {
                 removals.expire(origin.now_ms);
@@ -94,13 +104,13 @@ impl MetaState {
         let from_ms = before.limits.retention_ms;
         let to_ms = workspace.limits.retention_ms;
         let service = &mut workspace.service;
-        service.keep_versions(&before.service, origin);
+        service.keep_versions(&before.service, origin, self.level);
         let is_raised = |removal: &&mut Removal| removal.pending_retention_ms().is_some_and(|retention_ms| retention_ms <= to_ms);
         service.removals.list.iter_mut().filter(is_raised).for_each(|removal| removal.state = RemovalState::Undoing);
         let lowered = (to_ms < from_ms).then_some(Removed::Retention { from_ms, to_ms });
         let rules = service.retention_rules.iter().filter_map(|record| shortened(&before.service.retention_rules, record));
         for removed in lowered.into_iter().chain(rules) {
-            service.removals.add(removed, origin, self.recoveries.len());
+            service.removals.add(removed, origin, self);
         }
         service.removals.finalize(FinalCause::LowDisk, |_| is_disk_low);
     }
@@ -126,12 +136,15 @@ fn set_retention(workspace: &mut WorkspaceRecord, retention_ms: i64) {
 }
 
 /// Does nothing unless the removal is pending.
-fn undo(workspace: &mut WorkspaceRecord, id: u64) {
+fn undo(workspace: &mut WorkspaceRecord, id: u64, is_safe: bool) {
     let Some(removal) = workspace.service.removals.list.iter_mut().find(|removal| removal.id == id && removal.is_pending()) else { return };
     removal.state = RemovalState::Undoing;
     match removal.removed.clone() {
         Removed::Series { .. } => {}
         Removed::Retention { from_ms, .. } => set_retention(workspace, from_ms),
+        Removed::RetentionRule { matchers, previous_days, .. } if is_safe => {
+            undo_rule(&mut workspace.service, id, &matchers, previous_days)
+        }
         Removed::RetentionRule { matchers, days, previous_days, .. } => workspace.service.retention_rules.retain_mut(|record| {
             if record.rule.matchers != matchers {
                 return true;
@@ -144,4 +157,23 @@ fn undo(workspace: &mut WorkspaceRecord, id: u64) {
             previous_days.inspect(|days| record.rule.days = *days).is_some()
         }),
     }
+}
+
+/// Also undoes the later removals of the rule. The rule gets the longest of their previous days and its own, so that it deletes nothing
+/// that only an undone removal has announced.
+fn undo_rule(service: &mut ServiceRecord, id: u64, matchers: &[StoredMatcher], mut restored_days: Option<u32>) {
+    for later in service.removals.list.iter_mut().filter(|later| later.id > id && later.pending_rule_days(matchers).is_some()) {
+        later.state = RemovalState::Undoing;
+        if let Removed::RetentionRule { previous_days, .. } = later.removed {
+            restored_days = restored_days.zip(previous_days).map(|(a, b)| a.max(b));
+        }
+    }
+    service.retention_rules.retain_mut(|record| {
+        if record.rule.matchers != matchers {
+            return true;
+        }
+        // The rule that stays must delete its part of what comes back.
+        record.deleted_before_ms = None;
+        restored_days.inspect(|days| record.rule.days = record.rule.days.max(*days)).is_some()
+    });
 }

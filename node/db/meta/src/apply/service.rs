@@ -227,7 +227,11 @@ fn swap_namespace(
         return Err(Refusal::NamespaceChanged);
     }
     match data {
-        Some(data) => put_definition(workspace, Some(name), data, BTreeMap::new(), expected.is_none(), now_ms),
+        Some(data) => {
+            // A revert is such an upload.
+            let tags = expected.is_none().then(|| workspace.service.versions.former_tags(&name, &Content::Inline(data.clone())));
+            put_definition(workspace, Some(name), data, tags.unwrap_or_default(), expected.is_none(), now_ms)
+        }
         None => remove_namespace(workspace, &name),
     }
 }

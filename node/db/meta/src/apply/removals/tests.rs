@@ -1,11 +1,12 @@
 use super::*;
 use crate::disk::DiskReport;
-use crate::removal::PENDING_SELECTORS_MAX;
-use crate::retention::{DAY_MS, RetentionRule, StoredMatcher};
+use crate::removal::{PENDING_MAX, PENDING_SELECTORS_MAX};
+use crate::retention::{DAY_MS, RetentionRule};
 use crate::service::ServiceCommand;
 use crate::versions::ConfigDocument;
 use crate::{LEVEL, testing};
 use RemovalState::{Final, Pending, Undoing};
+use proptest::prelude::*;
 
 struct Cluster {
     state: MetaState,
@@ -71,6 +72,14 @@ impl Cluster {
         self.serve(ServiceCommand::PutRetentionRules { rules: vec![rule] });
     }
 
+    fn rule_days(&self) -> Option<u32> {
+        self.workspace().service.retention_rules.first().map(|record| record.rule.days)
+    }
+
+    fn version_sizes(&self) -> Vec<usize> {
+        self.workspace().service.versions.list.iter().map(|version| version.content.bytes()).collect()
+    }
+
     fn put_namespace(&mut self, name: &str, data: &str) {
         let is_new = !self.workspace().service.rules.contains_key(name);
         self.serve(ServiceCommand::PutDefinition {
@@ -131,17 +140,18 @@ fn c14_the_undo_of_a_retention_rule_restores_the_rule_before_it() {
 }
 
 #[test]
-fn c14_too_many_deletes_make_the_oldest_final_and_spare_a_lowered_retention() {
+fn c1_at_level_12_too_many_deletes_make_the_oldest_final_and_spare_a_lowered_retention() {
     let mut cluster = Cluster::new();
+    cluster.state.level = 12;
     cluster.retain(3);
-    (0..3).for_each(|_| cluster.delete(PENDING_SELECTORS_MAX / 3));
+    (0..3).for_each(|_| cluster.delete(PENDING_MAX / 3));
     assert_eq!(cluster.states(), [Pending; 4]);
     cluster.delete(2);
     assert_eq!(cluster.states(), [Pending, Final(FinalCause::TooMany), Pending, Pending, Pending]);
-    cluster.delete(2 * PENDING_SELECTORS_MAX);
+    cluster.delete(2 * PENDING_MAX);
     assert_eq!((cluster.days(), cluster.states().pop()), ([3, 300], Some(Pending)));
-    (0..2 * PENDING_SELECTORS_MAX).for_each(|_| cluster.delete(1));
-    assert!(cluster.states().len() < PENDING_SELECTORS_MAX + 70 && cluster.days() == [3, 300]);
+    (0..2 * PENDING_MAX).for_each(|_| cluster.delete(1));
+    assert!(cluster.states().len() < PENDING_MAX + 70 && cluster.days() == [3, 300]);
 }
 
 #[test]
@@ -185,4 +195,99 @@ fn a_document_keeps_its_last_versions_without_displacing_those_of_another() {
     cluster.now_ms += 30 * DAY_MS;
     cluster.decide(RemovalCommand::Expire);
     assert_eq!(cluster.workspace().service.versions.list, []);
+}
+
+#[test]
+fn c14_two_undos_of_a_shortened_rule_leave_no_rule() {
+    let mut cluster = Cluster::new();
+    [10, 3].into_iter().for_each(|days| cluster.put_rule(days));
+    [1, 2].into_iter().for_each(|removal| cluster.decide(RemovalCommand::Undo { removal }));
+    assert_eq!((cluster.rule_days(), cluster.states()), (None, vec![Undoing, Undoing]));
+}
+
+proptest! {
+    /// The rule deletes for good whenever none of its removals is pending, and so does the retention.
+    #[test]
+    fn c14_nothing_is_removed_that_no_pending_or_final_removal_has_announced(
+        steps in prop::collection::vec((0..8u8, 1..6u32, any::<prop::sample::Index>()), 1..30),
+    ) {
+        let mut cluster = Cluster::new();
+        let (mut final_rule_days, mut final_days) = (u32::MAX, 300);
+        for (kind, days, choice) in steps {
+            let (rule_before, [days_before, _]) = (cluster.rule_days(), cluster.days());
+            let listed = &cluster.workspace().service.removals.list;
+            let removal = if listed.is_empty() { 0 } else { choice.get(listed).id };
+            match kind {
+                0 | 1 => cluster.put_rule(days),
+                2 => cluster.retain(i64::from(days) * 50),
+                3 => cluster.serve(ServiceCommand::PutRetentionRules { rules: Vec::new() }),
+                4 => cluster.decide(RemovalCommand::Purge { removal }),
+                5 => {
+                    cluster.now_ms += DAY_MS / 2;
+                    cluster.decide(RemovalCommand::Expire);
+                }
+                _ => {
+                    cluster.decide(RemovalCommand::Undo { removal });
+                    prop_assert!(cluster.rule_days().unwrap_or(u32::MAX) >= rule_before.unwrap_or(u32::MAX) && cluster.days()[0] >= days_before);
+                }
+            }
+            let mut pending_rule_days = u32::MAX;
+            for Removal { removed, state, .. } in &cluster.workspace().service.removals.list {
+                match (removed, state) {
+                    (Removed::RetentionRule { days, .. }, Final(_)) => final_rule_days = final_rule_days.min(*days),
+                    (Removed::RetentionRule { days, .. }, Pending) => pending_rule_days = pending_rule_days.min(*days),
+                    (Removed::Retention { to_ms, .. }, Final(_)) => final_days = final_days.min(to_ms / DAY_MS),
+                    _ => {}
+                }
+            }
+            prop_assert!(cluster.rule_days().unwrap_or(u32::MAX) >= final_rule_days.min(pending_rule_days));
+            prop_assert!(cluster.days()[1] >= final_days);
+        }
+    }
+}
+
+#[test]
+fn c14_a_delete_beyond_the_limit_is_refused_and_ends_no_window() {
+    let mut cluster = Cluster::new();
+    (0..PENDING_SELECTORS_MAX).for_each(|_| cluster.delete(1));
+    let command = RemovalCommand::Delete { removed: Removed::Series { selectors: "b".to_owned(), count: 1, start_ms: 0, end_ms: 1 } };
+    let origin = ChangeOrigin { author: None, now_ms: cluster.now_ms, window_ms: DAY_MS };
+    let response = cluster.state.apply(MetaCommand::Removal { id: "w".to_owned(), origin, command });
+    assert!(matches!(&response, MetaResponse::Full { reason, .. } if reason.contains("--purge")), "{response:?}");
+    cluster.retain(3);
+    assert_eq!(cluster.states(), [Pending; PENDING_SELECTORS_MAX + 1]);
+    cluster.decide(RemovalCommand::PurgeDeletes);
+    cluster.delete(2 * PENDING_SELECTORS_MAX);
+}
+
+#[test]
+fn the_version_from_before_a_burst_and_the_largest_outlast_any_burst() {
+    let mut cluster = Cluster::new();
+    let sizes = (20..=40).chain((1..40).rev()).chain((0..300).map(|step| 1 + step % 7));
+    for size in sizes {
+        cluster.now_ms += 60_000;
+        cluster.put_namespace("synced", &"x".repeat(size));
+    }
+    assert_eq!((&cluster.version_sizes()[..2], cluster.version_sizes().len()), (&[20, 40][..], 12));
+    for size in 50..80 {
+        cluster.now_ms += DAY_MS / 24;
+        cluster.put_namespace("synced", &"x".repeat(size));
+    }
+    assert_eq!(cluster.version_sizes(), Vec::from_iter(69..79));
+}
+
+#[test]
+fn all_versions_of_a_deleted_alertmanager_go_after_the_window_and_those_of_rules_stay() {
+    let mut cluster = Cluster::new();
+    for (data, is_new) in [("secret", true), ("secret too", false)] {
+        cluster.serve(ServiceCommand::PutDefinition { namespace: None, data: data.to_owned(), is_new, tags: BTreeMap::new() });
+    }
+    cluster.put_namespace("rules", "r");
+    [None, Some("rules".to_owned())].into_iter().for_each(|namespace| cluster.serve(ServiceCommand::DeleteDefinition { namespace }));
+    assert!(!cluster.workspace().service.versions.has_due(DAY_MS));
+    cluster.now_ms += DAY_MS;
+    cluster.decide(RemovalCommand::Expire);
+    assert_eq!(cluster.version_sizes(), [1]);
+    cluster.decide(RemovalCommand::PurgeVersion { version: 3 });
+    assert!(cluster.version_sizes().is_empty() && cluster.state.content_ids().is_empty());
 }
