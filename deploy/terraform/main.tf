@@ -57,6 +57,11 @@ resource "aws_prometheus_workspace" "this" {
   tags = {
     team = var.alias
   }
+
+  # The provider replaces a workspace whose KMS key differs, which deletes its samples and rules.
+  lifecycle {
+    prevent_destroy = true
+  }
 }
 
 resource "aws_prometheus_workspace_configuration" "this" {

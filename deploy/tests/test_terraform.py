@@ -85,6 +85,9 @@ class Example(unittest.TestCase):
         wait_for("the receivers", lambda: [receiver["name"] for receiver in self.call(f"{path}/alertmanager/api/v2/receivers")] == receivers)
 
     def destroy(self, path):
+        self.assertIn("prevent_destroy", self.terraform("destroy", "-auto-approve", check=False).stderr)
+        main = self.folder / "main.tf"
+        main.write_text(main.read_text().replace("prevent_destroy = true", "prevent_destroy = false"))
         self.assertIn("4 destroyed", self.terraform("destroy", "-auto-approve").stdout)
         self.assertEqual(request(self.url + path, headers=AS_ROOT)[0], 404)
 
