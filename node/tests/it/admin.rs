@@ -83,6 +83,7 @@ async fn admin_requests_are_refused_as_prometheus_refuses_them() {
     let caller = Caller::new(&up);
     let refused = [
         (vec![], "no match[] parameter provided"),
+        (vec![("match[]", "m"); 1025], "the delete has 1025 selectors, which exceeds the limit of 1024"),
         (vec![("match[]", "m{")], "invalid parameter \"match[]\""),
         (vec![("match[]", "m"), ("start", "x")], "invalid parameter \"start\""),
     ];

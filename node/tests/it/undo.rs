@@ -222,6 +222,12 @@ async fn the_tags_of_a_deleted_namespace_guard_its_versions_and_return_with_a_re
     }
     send(&denied, "DELETE", path, "").await.success();
     assert_eq!(send(&denied, "GET", "versions", "").await.data()["versions"].as_array().unwrap().len(), 1);
-    send(&node.owner, "POST", "versions/1/rules/alerts", "").await.success();
-    send(&denied, "GET", path, "").await.expect(403);
+    for has_successor in [false, true] {
+        if has_successor {
+            send(&node.owner, "DELETE", path, "").await.success();
+            send(&denied, "PUT", path, "groups: [{name: own, rules: [{record: c, expr: vector(1)}]}]").await.success();
+        }
+        send(&node.owner, "POST", "versions/1/rules/alerts", "").await.success();
+        send(&denied, "GET", path, "").await.expect(403);
+    }
 }

@@ -261,8 +261,8 @@ impl Removals {
         let open: usize = self.open(true).map(Removal::selector_count).sum();
         (open > 0 && open + count > PENDING_SELECTORS_MAX).then(|| {
             format!(
-                "the pending deletes of the workspace have {open} of at most {PENDING_SELECTORS_MAX} selectors; wait for their undo window, \
-                 or make them final with `flotilla ctl undo ID --purge` or clean_tombstones"
+                "the pending deletes of the workspace have {open} selectors, and {count} more would exceed the limit of {PENDING_SELECTORS_MAX}; \
+                 wait for their undo window, or make them final with `flotilla ctl undo ID --purge` or clean_tombstones"
             )
         })
     }

@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use tonic::{Response, Status};
 use tsdb::entry::{Delete, DeleteError};
 use tsdb::error::StoreError;
+use tsdb::shard::TOMBSTONES_MAX;
 use tsdb::store::Day;
 use tsdb::verdict::ApplyResponse;
 
@@ -53,10 +54,10 @@ pub enum AdminError {
     /// The meta group has not answered.
     #[error(transparent)]
     Meta(#[from] MetaError),
-    /// The change would exceed a ceiling of the workspace.
+    /// The change would exceed a limit, or a ceiling of the workspace.
     #[error("{reason}")]
     Refused {
-        /// Which ceiling.
+        /// Which one.
         reason: String,
     },
     /// A shard, or a replica of it, did not do it in time; others may have.
@@ -142,10 +143,15 @@ pub struct Selection<'a> {
 }
 
 impl Selection<'_> {
-    /// Checks that it fits into an entry.
-    pub(crate) fn check(&self) -> Result<(), DeleteError> {
+    /// Checks that it fits into an entry and into a shard.
+    pub(crate) fn check(&self) -> Result<(), AdminError> {
+        if self.matcher_sets.len() > TOMBSTONES_MAX {
+            let reason = format!("the delete has {} selectors, which exceeds the limit of {TOMBSTONES_MAX}", self.matcher_sets.len());
+            return Err(AdminError::Refused { reason });
+        }
         let matcher_sets = self.matcher_sets.to_vec();
-        tsdb::entry::delete(&Delete { known_revision: 0, first_ms: self.start_ms, last_ms: self.end_ms, matcher_sets }).map(drop)
+        tsdb::entry::delete(&Delete { known_revision: 0, first_ms: self.start_ms, last_ms: self.end_ms, matcher_sets })?;
+        Ok(())
     }
 }
 

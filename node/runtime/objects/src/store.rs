@@ -124,8 +124,9 @@ impl Store {
                 let is_listed = async { if is_clear { Ok(false) } else { Box::pin(self.is_listed(name)).await } };
                 Err(match tokio::time::timeout(self.timeout, is_listed).await {
                     Ok(Ok(false)) => ObjectError::damaged(name, Fault::Missing),
-                    Ok(Err(unlisted)) => failed(self.name, operation, name, unlisted),
-                    Ok(Ok(true)) | Err(_) => failed(self.name, operation, name, error),
+                    // A failed read would cast suspicion on the object.
+                    Ok(Err(unlisted)) => failed(self.name, "reach", name, unlisted),
+                    Ok(Ok(true)) | Err(_) => failed(self.name, "reach", name, error),
                 })
             }
             Ok(Err(error)) if operation == "read" && ARCHIVED_CODES.iter().any(|code| error.to_string().contains(code)) => {

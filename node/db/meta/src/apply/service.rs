@@ -229,8 +229,9 @@ fn swap_namespace(
     match data {
         Some(data) => {
             // A revert is such an upload.
-            let tags = expected.is_none().then(|| workspace.service.versions.former_tags(&name, &Content::Inline(data.clone())));
-            put_definition(workspace, Some(name), data, tags.unwrap_or_default(), expected.is_none(), now_ms)
+            let tags = workspace.service.versions.former_tags(&name, &Content::Inline(data.clone()));
+            workspace.service.rules.get_mut(&name).into_iter().for_each(|successor| successor.tags.extend(tags.clone()));
+            put_definition(workspace, Some(name), data, tags, expected.is_none(), now_ms)
         }
         None => remove_namespace(workspace, &name),
     }

@@ -246,6 +246,7 @@ async fn an_object_is_missing_only_if_the_bucket_says_so_or_its_listing_lacks_it
         let server = Server::start(respond).await;
         let error = s3(&server.config(60)).get("days/a").await.unwrap_err();
         assert_eq!((error.is_missing(), error.is_damage(), server.uris().len()), (is_missing, is_missing, requests), "row {row}: {error}");
+        assert_eq!(error.is_read_of("days/a"), is_missing, "row {row}: the cold tier takes that for damage if it repeats");
         let deleted = s3(&Server::start(respond).await.config(60)).delete("days/a").await;
         assert_eq!(deleted.is_ok(), is_missing, "row {row}: {deleted:?}");
     }
