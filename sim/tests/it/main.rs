@@ -8,6 +8,7 @@ mod batching;
 mod cold;
 mod copies;
 mod cost_plans;
+mod fallback;
 mod forward;
 mod ha_pairs;
 mod hibernate;

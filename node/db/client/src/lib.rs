@@ -9,6 +9,7 @@
 //! | [`leadership`], [`state`] | Leads a workspace, and changes what its control group replicates |
 //! | [`write`](mod@write), [`scrape`] | Write samples, and the bodies of scrapes |
 //! | [`query`], [`statistics`], [`usage`] | Read samples, their volume, and the record of earlier queries |
+//! | [`recent`] | Keeps samples in memory while they cannot be stored |
 //! | [`shards`] | Reads the unsent samples of the shards that this node leads |
 //! | [`keys`] | Encrypts configurations and local files |
 //! | [`authors`] | What the author of a stored configuration may reach and read |
@@ -23,6 +24,7 @@ mod node;
 mod placement;
 pub mod query;
 pub mod reach;
+pub mod recent;
 pub mod scrape;
 pub mod shards;
 pub mod state;
@@ -34,7 +36,7 @@ pub mod write;
 pub use cluster::contents::{ContentUnavailable, Fetched};
 pub use cluster::duty;
 pub use cluster::egress::EgressFault;
-pub use cluster::health::thresholds;
+pub use cluster::health::{Unwritable, thresholds};
 pub use cluster::identity::{random_hex, read_json, replace_json};
 pub use cluster::meta_client::MetaError;
 pub use cluster::time::NoTime;

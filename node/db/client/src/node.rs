@@ -7,13 +7,13 @@ use base::memory::{NodeMemory, Shares};
 use base::span::Tracer;
 use base::task::Tasks;
 use cluster::exposition::Exposition;
-use cluster::health::HealthSnapshot;
+use cluster::health::{HealthSnapshot, Unwritable};
 use cluster::time::ClusterTime;
 use futures::future::BoxFuture;
 use meta::service::Definition;
 use meta::{MetaCommand, MetaResponse, MetaState};
 use model::{Clock, ShardId, StoreId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
@@ -100,7 +100,7 @@ pub trait Peers: Debug + Send + Sync {
     /// Completes when a request to a store is no longer worth waiting for. A hung node keeps its connections open.
     fn unresponsive(&self, store: StoreId) -> BoxFuture<'_, ()>;
     /// The shards that cannot take writes. O(replicas).
-    fn unwritable_shards(&self, meta: &MetaState) -> BTreeSet<u64>;
+    fn unwritable_shards(&self, meta: &MetaState) -> BTreeMap<u64, Unwritable>;
     /// Whether a leader of the group confirms a read barrier within `timeout` of being asked.
     fn has_leader(&self, group: ShardId, timeout: Duration) -> BoxFuture<'_, bool>;
 }

@@ -38,6 +38,14 @@ pub trait Querier: Debug + Send + Sync {
         range: RangeInclusive<Timestamp>,
         visitor: SeriesVisitor,
     ) -> BoxFuture<'a, Result<(), QueryFailure>>;
+    /// As [`Self::scan`], but a shard without a majority is read from its most current replica. Fails if it has none left.
+    fn scan_remaining<'a>(
+        &'a self,
+        workspace: &'a Arc<Workspace>,
+        matchers: Vec<Matcher>,
+        range: RangeInclusive<Timestamp>,
+        visitor: SeriesVisitor,
+    ) -> BoxFuture<'a, Result<(), QueryFailure>>;
     /// Returns the metrics that this node collected last about itself. They can be read without a quorum.
     fn own_metrics(&self) -> OwnMetrics;
     /// Queues a line for the query log file of a log group. The line is lost if the queue is full.

@@ -1,8 +1,10 @@
 //! Turns the bodies of scrapes into writes. The database parses them itself, because it remembers the stored form of each series.
 
 use crate::Workspace;
-use crate::write::WriteFailure;
+use crate::recent::{LeftOut, RecentRead};
+use crate::write::{RuleSample, WriteFailure};
 use futures::future::BoxFuture;
+use promql::RawSeries;
 use relabel::RulesError;
 use scrape_config::LabelSet;
 use scrape_config::job::Job;
@@ -26,6 +28,10 @@ pub trait ScrapeWriter: Debug + Send + Sync {
     /// # Errors
     /// The bytes are damaged, or of an unknown version.
     fn decode(&self, bytes: &[u8], selection: SampleSelection) -> Result<Box<dyn ScrapeBatch>, Unreadable>;
+    /// Encodes series for another node.
+    fn encode_series(&self, series: &[RawSeries]) -> Vec<u8>;
+    /// Reads what [`Self::encode_series`] returned, unless it is damaged.
+    fn decode_series(&self, bytes: &[u8]) -> Option<Vec<RawSeries>>;
 }
 
 /// The scrapes that wait for a shared write, on all nodes.
@@ -35,6 +41,19 @@ pub trait ScrapeQueues: Debug + Send + Sync {
     /// Returns the [keys](crate::TargetScope::key) of the targets of a workspace for which no node has older samples to write: a scrape
     /// from `since_ms` on is stored, or they are gone. It is empty if a node cannot tell. The caller must lead the workspace.
     fn settled<'a>(&'a self, workspace: &'a str, since_ms: i64) -> BoxFuture<'a, BTreeSet<u64>>;
+    /// Returns the keys of the targets that discovery has recently stopped listing. The caller must lead the workspace.
+    fn gone(&self, workspace: &str) -> BTreeSet<u64>;
+    /// Reads the scrapes that the reachable nodes have recently been unable to write.
+    fn recent<'a>(&'a self, workspace: &'a str, read: &'a RecentRead) -> BoxFuture<'a, Result<RecentScrapes, LeftOut>>;
+}
+
+/// The result of [`ScrapeQueues::recent`].
+#[derive(Debug, Default)]
+pub struct RecentScrapes {
+    /// A series has a part for each node that has scraped it.
+    pub series: Vec<RawSeries>,
+    /// Whether a node that was asked has not answered.
+    pub lacks_node: bool,
 }
 
 /// The sample rules of a job.
@@ -91,6 +110,8 @@ pub trait ScrapeBatch: Any + Debug + Send + Sync {
     fn report_series(&self) -> Option<ReportSeries>;
     /// Returns it in a compressed form that another process can read. Takes too long for the reactor.
     fn encode(&self) -> Vec<u8>;
+    /// Returns the samples that a write would store. Takes too long for the reactor.
+    fn decoded(&self) -> Vec<RuleSample>;
     /// Writes it, and then `later` batches of the same target, together where that is possible. A sample for a slot that another node has
     /// written is not an error.
     fn write<'a>(

@@ -40,12 +40,12 @@ pub enum WriteFailureKind {
     Invalid,
 }
 
-/// One result of a recording or alerting rule.
+/// One result of a recording or alerting rule, or one scraped sample that rules read from memory.
 #[derive(Clone, Debug)]
 pub struct RuleSample {
     /// The series, including `__name__`.
     pub labels: Labels,
-    /// The evaluation time.
+    /// The time of the evaluation or the scrape.
     pub timestamp_ms: Timestamp,
     /// A float, a stale marker or a native histogram.
     pub value: Value,

@@ -29,7 +29,7 @@ pub mod thresholds;
 pub use compare::{Impairment, ImpairmentCause};
 pub(crate) use observations::{HealthObservations, Round};
 pub use readiness::{LocalReplicas, NotReady, ShardProgress};
-pub use replicas::{NoMajority, ReplicaAvailability, Unavailability};
+pub use replicas::{NoMajority, ReplicaAvailability, Unavailability, Unwritable};
 pub use report::Report;
 pub(crate) use report::Window;
 pub use resources::OldestCalls;

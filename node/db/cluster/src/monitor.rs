@@ -3,7 +3,7 @@
 use crate::health::thresholds::{COMMIT_MAX, DOWN_AFTER};
 use crate::health::{
     HealthObservations, HealthSnapshot, ImpairmentCause, OldestCalls, OwnState, ReplicaAvailability, Report, ResourceWatch, Round,
-    Unavailability, Window,
+    Unavailability, Unwritable, Window,
 };
 use crate::peers::{header, request};
 use crate::time::NoTime;
@@ -16,7 +16,7 @@ use model::quorum::majority_of;
 use model::{ReplicaId, ShardId, StoreId};
 use proto::node::{Health, PingRequest, StoppedReplica};
 use rand::RngExt;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -67,7 +67,7 @@ impl ClusterHandle {
 
     /// Returns the shards that cannot take writes. O(replicas).
     #[must_use]
-    pub fn unwritable_shards(&self, meta: &MetaState) -> BTreeSet<u64> {
+    pub fn unwritable_shards(&self, meta: &MetaState) -> BTreeMap<u64, Unwritable> {
         self.health().unwritable_shards(meta, &self.availability(meta), &self.all_findings())
     }
 

@@ -24,7 +24,7 @@ use model::seal::{Seal, StoreKeys};
 use model::{Clock, ShardId, StoreId, WorkspaceId};
 use proto::node::{ScrapeFilesReply, ScrapeFilesRequest};
 use rand::RngExt;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
@@ -135,7 +135,7 @@ impl Peers for Database {
         self.cluster.while_heard(store, pending::<()>()).map(drop).boxed()
     }
 
-    fn unwritable_shards(&self, meta: &MetaState) -> BTreeSet<u64> {
+    fn unwritable_shards(&self, meta: &MetaState) -> BTreeMap<u64, db_client::Unwritable> {
         self.cluster.unwritable_shards(meta)
     }
 

@@ -2,10 +2,10 @@
 
 use crate::Database;
 use base::scope::Scope;
-use db_client::CallError;
 use db_client::query::{OwnMetrics, Querier, Query, QueryAnswer, QueryFailure, QueryFailureKind, QueryScope, SeriesVisitor};
 use db_client::statistics::Retention;
 use db_client::usage::{UsageNotes, UsageRecord};
+use db_client::{CallError, Workspace};
 use futures::future::BoxFuture;
 use meta::MetaState;
 use meta::retention::RetentionRecord;
@@ -82,6 +82,22 @@ impl Querier for Database {
     ) -> BoxFuture<'a, Result<(), QueryFailure>> {
         let selection = Selection { matcher_sets: vec![matchers], start_ms: *range.start(), end_ms: *range.end(), newest_only: false };
         Box::pin(async move { query::scan::visit(&self.query, &federation(scope), selection, visitor).await.map_err(failure) })
+    }
+
+    fn scan_remaining<'a>(
+        &'a self,
+        workspace: &'a Arc<Workspace>,
+        matchers: Vec<Matcher>,
+        range: RangeInclusive<Timestamp>,
+        visitor: SeriesVisitor,
+    ) -> BoxFuture<'a, Result<(), QueryFailure>> {
+        let selection = Selection { matcher_sets: vec![matchers], start_ms: *range.start(), end_ms: *range.end(), newest_only: false };
+        Box::pin(async move {
+            let workspaces = Federation::new(vec![(Arc::clone(workspace), Scope::default())]).with_stale_reads(true);
+            query::scan::visit(&self.query, &workspaces, selection, visitor).await.map_err(failure)?;
+            let lost = || QueryFailure { kind: QueryFailureKind::ShardUnavailable, message: "no replica of a shard is left".to_owned() };
+            if workspaces.has_omitted_shards() { Err(lost()) } else { Ok(()) }
+        })
     }
 
     fn own_metrics(&self) -> OwnMetrics {

@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use ingest::scrape::{Batch, BodyError, JobRules, TargetSeries, write_batches, write_up};
 use ingest::write::{Source, WriteError};
 use ingest::{IngestHandle, import};
+use promql::RawSeries;
 use relabel::RulesError;
 use scrape_config::LabelSet;
 use scrape_config::job::Job;
@@ -19,6 +20,7 @@ use scrape_config::result::{Attempt, FamilyMetadata};
 use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
+use storage::read::frames::{FrameReader, put_samples};
 use tsdb::error::Unreadable;
 
 impl SampleWriter for Database {
@@ -70,6 +72,17 @@ impl ScrapeWriter for Database {
 
     fn decode(&self, bytes: &[u8], selection: SampleSelection) -> Result<Box<dyn ScrapeBatch>, Unreadable> {
         Ok(Box::new(WithIngest { ingest: Arc::clone(&self.ingest), value: Arc::new(Batch::decode(bytes, selection)?) }))
+    }
+
+    fn encode_series(&self, series: &[RawSeries]) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        series.iter().for_each(|one| put_samples(&mut bytes, one));
+        bytes
+    }
+
+    fn decode_series(&self, bytes: &[u8]) -> Option<Vec<RawSeries>> {
+        let mut reader = FrameReader::new(bytes);
+        std::iter::from_fn(|| (!reader.is_done()).then(|| reader.samples().ok())).collect()
     }
 }
 
@@ -128,6 +141,10 @@ impl ScrapeBatch for WithIngest<Arc<Batch>> {
 
     fn encode(&self) -> Vec<u8> {
         self.value.encode()
+    }
+
+    fn decoded(&self) -> Vec<RuleSample> {
+        self.value.decoded()
     }
 
     fn lacks_up(&self) -> bool {

@@ -95,5 +95,8 @@ pub const LEVEL_COMPRESSED_STATE: u32 = 13;
 /// Queries may read moved series in passes, and send the side of a join to the shards.
 pub const LEVEL_QUERY_ROUNDS: u32 = 13;
 
+/// A node answers requests for its recent scrapes. The level of that node counts, and not that of the cluster.
+pub const LEVEL_RECENT_SCRAPES: u32 = 13;
+
 /// No undo shortens a retention rule, a delete ends no other one's window, and versions outlast bursts and know of deletions.
 pub const LEVEL_SAFE_UNDO: u32 = 13;

@@ -41,6 +41,22 @@ pub struct StoredMatcher {
     value: String,
 }
 
+impl StoredMatcher {
+    /// Compiles the matcher.
+    ///
+    /// # Errors
+    /// This binary cannot compile its regular expression.
+    pub fn compile(&self) -> Result<Matcher, RegexError> {
+        let op = match self.op {
+            StoredOp::Equal => MatchOp::Equal,
+            StoredOp::NotEqual => MatchOp::NotEqual,
+            StoredOp::Regex => MatchOp::Regex,
+            StoredOp::NotRegex => MatchOp::NotRegex,
+        };
+        Matcher::new(&self.name, op, &self.value)
+    }
+}
+
 impl From<&Matcher> for StoredMatcher {
     fn from(matcher: &Matcher) -> Self {
         let op = match matcher.op {
@@ -98,16 +114,7 @@ impl RetentionRule {
     /// # Errors
     /// This binary cannot compile a regular expression that the binary which stored the rule could.
     pub fn compile(&self) -> Result<Vec<Matcher>, RegexError> {
-        let compile = |StoredMatcher { name, op, value }: &StoredMatcher| {
-            let op = match op {
-                StoredOp::Equal => MatchOp::Equal,
-                StoredOp::NotEqual => MatchOp::NotEqual,
-                StoredOp::Regex => MatchOp::Regex,
-                StoredOp::NotRegex => MatchOp::NotRegex,
-            };
-            Matcher::new(name, op, value)
-        };
-        self.matchers.iter().map(compile).collect()
+        self.matchers.iter().map(StoredMatcher::compile).collect()
     }
 
     /// The oldest timestamp that the rule keeps at `now_ms`. Imports refuse older samples.

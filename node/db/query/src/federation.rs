@@ -92,6 +92,12 @@ impl Federation {
         self.0.first().and_then(|member| member.stale_reads.as_ref()?.report()).into_iter().chain(warnings).collect()
     }
 
+    /// Whether a stale read has found no replica of a shard. Call it after the reads.
+    #[must_use]
+    pub fn has_omitted_shards(&self) -> bool {
+        self.0.iter().flat_map(|member| &member.stale_reads).any(|reads| reads.has_omitted_shards())
+    }
+
     /// All of them.
     #[must_use]
     pub fn members(&self) -> &[Member] {

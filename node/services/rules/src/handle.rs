@@ -13,6 +13,7 @@ use base::config::Address;
 use db_client::authors::Grants;
 use db_client::leadership::Leaders;
 use db_client::query::Querier;
+use db_client::recent::RecentSamples;
 use db_client::scrape::ScrapeQueues;
 use db_client::usage::UsageNotes;
 use db_client::write::SampleWriter;
@@ -45,6 +46,9 @@ pub struct RulesHandle {
     pub(crate) rule_cache: Cache,
     pub(crate) write_monitor: WriteMonitor,
     pub(crate) refused_writes: RefusedWrites,
+    /// The results of the groups that have fallen back, and the turns of their reads.
+    pub(crate) unwritten_results: Arc<RecentSamples>,
+    pub(crate) fallback_reads: FairShare,
     pub(crate) rule_templates: FairShare,
     /// Separate from `rule_templates`, so that the rules of a workspace do not delay its notifications.
     notification_templates: FairShare,
@@ -96,6 +100,8 @@ impl RulesHandle {
             rule_cache: Cache::default(),
             write_monitor: WriteMonitor::default(),
             refused_writes: RefusedWrites::default(),
+            unwritten_results: Arc::new(RecentSamples::new(db().memory(), db().config().storage.memory_bytes / 16)),
+            fallback_reads: FairShare::for_cores(),
             rule_templates: FairShare::for_cores(),
             notification_templates: FairShare::for_cores(),
             test_notifications: test_notification::Limiter::default(),

@@ -7,12 +7,14 @@ use crate::known_targets::KnownTargets;
 use crate::lists::Lists;
 use crate::monitors::routing;
 use crate::queue::WriteQueue;
+use crate::queue::recent::RecentBuffer;
 use crate::recall::Memories;
 use crate::scheduler::Scheduler;
 use crate::supervisor::Leaders;
 use db_client::keys::WorkspaceKeys;
 use db_client::leadership::Leaderships;
 use db_client::query::Querier;
+use db_client::recent::RecentSamples;
 use db_client::scrape::ScrapeWriter;
 use db_client::{LocalNode, Messenger, Metadata, Peers};
 use fetch::{Caller, Fetcher};
@@ -39,6 +41,7 @@ pub struct ScraperHandle {
     pub(crate) lists: Lists,
     pub(crate) scheduler: Scheduler,
     pub(crate) queue: WriteQueue,
+    pub(crate) recent: Arc<RecentBuffer>,
     pub(crate) known_targets: KnownTargets,
     pub(crate) memories: Memories,
     pub(crate) watches: Watches,
@@ -74,6 +77,7 @@ impl ScraperHandle {
             lists: Lists::default(),
             scheduler: Scheduler::default(),
             queue: WriteQueue::new(db().shares().scrape_queue, db().clock().monotonic()),
+            recent: Arc::new(RecentBuffer::new(RecentSamples::new(db().memory(), db().config().storage.memory_bytes / 4))),
             known_targets: KnownTargets::default(),
             memories: Memories::default(),
             watches: Watches::default(),

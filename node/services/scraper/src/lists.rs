@@ -31,6 +31,9 @@ pub(crate) struct Announcement {
     /// The workspaces whose fast jobs the node has slowed, each with the shortest interval that it uses.
     #[serde(default)]
     pub(crate) floors_ms: BTreeMap<String, i64>,
+    /// The workspaces whose recent scrapes exceed the node's memory for them, each with some of the metrics that are left out.
+    #[serde(default)]
+    pub(crate) unbuffered: BTreeMap<String, Vec<String>>,
     /// The largest pools of each workspace whose samples wait for its ingestion rate.
     #[serde(default)]
     pub(crate) delayed_pools: BTreeMap<String, BTreeSet<String>>,
@@ -121,6 +124,10 @@ impl Lists {
 
     pub(crate) fn set_floors(&self, floors_ms: BTreeMap<String, i64>) {
         self.change(|state| std::mem::replace(&mut state.own.floors_ms, floors_ms) != state.own.floors_ms);
+    }
+
+    pub(crate) fn set_unbuffered(&self, metrics: BTreeMap<String, Vec<String>>) {
+        self.change(|state| std::mem::replace(&mut state.own.unbuffered, metrics) != state.own.unbuffered);
     }
 
     pub(crate) fn set_delayed_pools(&self, pools: BTreeMap<String, BTreeSet<String>>, over_rate: BTreeSet<String>) {

@@ -6,12 +6,14 @@
 //! | `flush` | Writes batches before the tick: for rules, and for subsecond jobs |
 //! | `spool`, `segments`, `segment_file` | Adding to the spool; its order and limits; its files |
 //! | `backfill`, `vacancy` | The task that writes the spool, and which slots it fills |
+//! | `recent` | A copy of the spooled scrapes in memory, which alerts read during an outage |
 //! | `settled` | For which targets no node has samples of an outage left |
 //! | `turn` | Whether the node is cut off, and whether older scrapes go first |
 
 mod backfill;
 mod backlog;
 mod flush;
+pub(crate) mod recent;
 mod segment_file;
 mod segments;
 mod settled;
@@ -126,6 +128,8 @@ pub(crate) struct Write {
     pub(crate) status: Arc<WriteStatus>,
     /// Whether its target is scraped so often that several of its batches must share a write.
     pub(crate) is_subsecond: bool,
+    /// Whether it is among the [recent] scrapes.
+    pub(crate) is_buffered: Arc<AtomicBool>,
 }
 
 impl Queued for Write {

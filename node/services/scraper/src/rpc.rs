@@ -2,6 +2,7 @@
 
 use crate::ScraperHandle;
 use crate::lists::Announcement;
+use crate::queue::recent::{self, RecentRequest};
 use crate::recall::Topic;
 use crate::routes::{self, TargetKey};
 use crate::status::Filter;
@@ -41,6 +42,8 @@ pub(crate) enum Message {
     Progress(i64),
     /// The `Knowledge` of the receiver.
     Recall(Topic),
+    /// The selected series among the scrapes that the receiver could not write.
+    Recent(RecentRequest),
 }
 
 /// Makes one attempt to send a message to `store`, which may be this node.
@@ -91,6 +94,7 @@ async fn serve(node: &ScraperHandle, workspace: &str, payload: &[u8]) -> Result<
         Message::Probe(target, timeout) => reply(routes::probe(node, workspace, &target, timeout).await),
         Message::Progress(since_ms) => reply(crate::queue::progress_since(node, workspace, since_ms)),
         Message::Recall(topic) => reply(node.memories.get(topic, workspace)),
+        Message::Recent(request) => reply(recent::serve(node, workspace, request).await?),
         Message::Report(filter) => reply(crate::supervisor::report(node, workspace, &filter)?),
         Message::Outcomes(filter, from) => reply(node.scheduler.outcomes(workspace, &filter, from)),
     }

@@ -78,7 +78,7 @@ pub fn warnings(node: &ScraperHandle) -> Vec<String> {
     let line = |(workspace, count)| {
         format!("{count} scrape job(s) or source(s) of monitors do not work as written; see `flotilla ctl targets --workspace {workspace}`")
     };
-    faulty.into_iter().map(line).collect()
+    faulty.into_iter().map(line).chain(queue::recent::warnings(node)).collect()
 }
 
 /// The workspaces for which this node knows definitions or holds pools.

@@ -114,7 +114,7 @@ kinds! {
     RulesPaused = "rules_paused", "rules-are-paused", "Rules are paused after a restore.";
     ScrapersPaused = "scrapers_paused", "scrapers-are-paused", "Scrapers are paused after a restore or by the operator.";
     RulesFailing = "rules_failing", "flotillarulefailures", "Rule evaluations are failing.";
-    RulesWaiting = "rules_waiting", "rules-wait-for-samples", "At least one rule group waits for samples after an outage.";
+    RulesWaiting = "rules_waiting", "rules-wait-for-samples", "At least one rule group waits for samples after an outage, or is frozen during one.";
     NotificationsFailing = "notifications_failing", "flotillanotificationfailures", "Notifications are not being delivered.";
     TemplatesFailing = "templates_failing", "templates-of-receivers-fail", "A template of a receiver fails, so notifications have the default text.";
     ForwardingBehind = "forwarding_behind", "flotillaforwardingbehind", "A remote write destination is behind.";

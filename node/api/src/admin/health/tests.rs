@@ -234,7 +234,7 @@ fn the_problems_of_one_workspace_degrade_the_cluster_and_are_hidden_from_the_oth
         [
             "A restore has not brought back all samples. Users cannot query some past samples in workspace default.",
             "Rules are paused after a restore. Users cannot evaluate rules in workspace default.",
-            "At least one rule group waits for samples after an outage. Users cannot get current results from the waiting groups in workspace default.",
+            "At least one rule group waits for samples after an outage, or is frozen during one. Users cannot get current results from the waiting groups in workspace default.",
             "A template of a receiver fails, so notifications have the default text. This affects workspace default.",
         ]
     );

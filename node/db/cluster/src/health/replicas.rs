@@ -132,18 +132,40 @@ impl HealthSnapshot {
         meta: &MetaState,
         replicas: &ReplicaAvailability,
         findings: &BTreeMap<StoreId, Health>,
-    ) -> BTreeSet<u64> {
+    ) -> BTreeMap<u64, Unwritable> {
         let sound = Health::default();
-        let is_writable = |record: &ShardRecord| {
+        let cause = |record: &ShardRecord| {
             let voters = record.replicas.iter().filter(|replica| replica.role == ReplicaRole::Voter);
             let running = voters.clone().filter(|replica| matches!(replicas.cause(replica), None | Some(Unavailability::Impaired)));
             let stores = running.map(|replica| StoreId(replica.store)).filter(|store| self.is_present(*store));
-            let mut appending = stores.map(|store| findings.get(&store).unwrap_or(&sound)).filter(|health| !health.is_reserve_spent);
-            is_majority(appending.clone().count(), voters.count())
-                && appending.any(|health| !health.is_disk_full && !health.lacks_time && !health.leaderless_groups.contains(&record.shard))
+            let appending = stores.clone().map(|store| findings.get(&store).unwrap_or(&sound)).filter(|health| !health.is_reserve_spent);
+            let mut with_space = appending.clone().filter(|health| !health.is_disk_full);
+            if !is_majority(stores.count(), voters.clone().count()) {
+                Some(Unwritable::NoMajority)
+            } else if !is_majority(appending.count(), voters.count()) || with_space.clone().next().is_none() {
+                Some(Unwritable::NoDiskSpace)
+            } else {
+                with_space
+                    .all(|health| health.lacks_time || health.leaderless_groups.contains(&record.shard))
+                    .then_some(Unwritable::NoLeader)
+            }
         };
-        meta.shards.values().filter(|record| !is_writable(record)).map(|record| record.shard).collect()
+        meta.shards.values().filter_map(|record| Some((record.shard, cause(record)?))).collect()
     }
+}
+
+/// Why a shard takes no writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unwritable {
+    /// Too few of its replicas run.
+    #[error("a shard has no majority")]
+    NoMajority,
+    /// Too few of them have room.
+    #[error("the disks of a shard are full")]
+    NoDiskSpace,
+    /// None of them knows a leader and the cluster time.
+    #[error("a shard has no leader")]
+    NoLeader,
 }
 
 /// The availability of all replicas at one moment, as one node sees it.

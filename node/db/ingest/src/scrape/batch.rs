@@ -7,6 +7,7 @@ use super::report::DURATION;
 use crate::split::Contents;
 use crate::split::sink::PointExemplar;
 use db_client::scrape::ReportSeries;
+use db_client::write::RuleSample;
 use model::Timestamp;
 use std::ops::Range;
 use std::sync::Arc;
@@ -95,6 +96,17 @@ impl Batch {
             _ => None,
         };
         Some(ReportSeries { labels: labels.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(), duration_bits })
+    }
+
+    /// Returns the samples that a write would store, with their labels.
+    #[must_use]
+    pub fn decoded(&self) -> Vec<RuleSample> {
+        let mut reader = LabelReader::new(&self.labels);
+        let decode = |row: &Row| {
+            let labels = labels_of(reader.get(row.series.labels)).ok()?;
+            Some(RuleSample { labels, timestamp_ms: row.timestamp_ms, value: row.value.clone() })
+        };
+        self.reports.iter().chain(&self.rows).filter(|row| row.fate == Fate::Stored).filter_map(decode).collect()
     }
 
     /// Joins consecutive batches of one target, as far as they have the same series.

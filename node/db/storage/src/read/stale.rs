@@ -70,6 +70,12 @@ impl StaleReads {
         Some(parts.join("; "))
     }
 
+    /// Whether no replica was left of a shard that was read.
+    #[must_use]
+    pub fn has_omitted_shards(&self) -> bool {
+        self.0.lock().replicas.values().any(Option::is_none)
+    }
+
     /// Records the replica of a shard. If a concurrent read has chosen one already, returns that one.
     fn choose(&self, shard: ShardId, replica: Option<StaleReplica>, lost: NoMajority) -> Result<Option<StaleReplica>, ReadError> {
         let mut state = self.0.lock();

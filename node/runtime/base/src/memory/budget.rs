@@ -67,6 +67,7 @@ impl Budget {
             | Class::Discovery
             | Class::UnflushedSamples
             | Class::AlertWork
+            | Class::RecentSamples
             | Class::LargeScrape
             | Class::LargeWrite => (0, u64::MAX),
         };

@@ -30,6 +30,8 @@ pub enum Class {
     UnflushedSamples,
     /// Large evaluations, notifications and posts of alerts.
     AlertWork,
+    /// Samples that cannot be stored, and that alerts read during an outage.
+    RecentSamples,
     /// The response of a target that exceeds the pool for responses.
     LargeScrape,
     /// What a write takes beyond the pool for writes.
@@ -54,7 +56,7 @@ enum Rank {
 
 impl Class {
     /// All classes, in the order of their declaration.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Buffers,
         Self::Series,
         Self::ScrapedSeries,
@@ -64,6 +66,7 @@ impl Class {
         Self::Discovery,
         Self::UnflushedSamples,
         Self::AlertWork,
+        Self::RecentSamples,
         Self::LargeScrape,
         Self::LargeWrite,
         Self::Reads,
@@ -82,6 +85,7 @@ impl Class {
             Self::Discovery => "discovery",
             Self::UnflushedSamples => "unflushed_samples",
             Self::AlertWork => "alert_work",
+            Self::RecentSamples => "recent_samples",
             Self::LargeScrape => "large_scrape",
             Self::LargeWrite => "large_write",
             Self::Reads => "reads",
@@ -94,7 +98,7 @@ impl Class {
             Self::Buffers | Self::Series | Self::ScrapedSeries | Self::Alerts | Self::Exemplars | Self::AuditLog | Self::Discovery => {
                 Rank::State
             }
-            Self::UnflushedSamples | Self::AlertWork | Self::LargeScrape => Rank::Work,
+            Self::UnflushedSamples | Self::AlertWork | Self::RecentSamples | Self::LargeScrape => Rank::Work,
             Self::LargeWrite => Rank::LargeWrite,
             Self::Reads => Rank::Reads,
             Self::SeriesCache => Rank::Cache,

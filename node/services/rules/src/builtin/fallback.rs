@@ -7,6 +7,7 @@ use super::NAMESPACE;
 use crate::RulesHandle;
 use crate::alertmanager::client::post_alerts;
 use crate::emergency::{self, Outages};
+use crate::evaluator::external::post::post_unqueued;
 use crate::evaluator::{GroupId, Request, samples_of};
 use crate::group::call_evaluator;
 use alerting::alertmanager::alert::PostedAlert;
@@ -174,9 +175,10 @@ async fn last_slot(node: &Arc<RulesHandle>, interval: Duration) -> Check {
     }
 }
 
-/// Passes alerts to the Alertmanager of `system`, which merges the equal alerts of several nodes.
+/// Passes alerts to the Alertmanagers of `system`, which merge the equal alerts of several nodes.
 async fn post(node: &Arc<RulesHandle>, alerts: Vec<Alert>, now_ms: Timestamp, interval: Duration) {
     let valid_ms = i64::try_from(interval.as_millis()).unwrap_or(i64::MAX).saturating_mul(VALID_INTERVALS);
+    Box::pin(post_unqueued(node, WorkspaceId::SYSTEM, &alerts, now_ms.saturating_add(valid_ms))).await;
     let posted = |alert: Alert| PostedAlert {
         labels: (&alert.labels).into(),
         annotations: alert.annotations,

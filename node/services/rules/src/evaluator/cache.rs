@@ -35,6 +35,8 @@ pub async fn run_cleanup(node: Arc<RulesHandle>) {
         tokio::time::sleep(CLEANUP_INTERVAL).await;
         let (meta, now) = (node.metadata.view().get(), Instant::now());
         node.definitions.prune();
+        let results = Arc::clone(&node.unwritten_results);
+        let _ = node.local.compute(move || results.expire(now)).await;
         node.rule_cache.0.lock().retain(|id, cache| {
             cache.memories.retain(|_, memory| memory.expires > now);
             meta.workspaces.contains_key(id)

@@ -1,5 +1,6 @@
 //! Takes one rule group through its slots, on the leader: waits for a slot, has a node evaluate it, and commits the result.
 
+mod fallback;
 mod lost_access;
 mod namesakes;
 mod pass;
@@ -74,6 +75,9 @@ pub(super) struct Driver {
     passed_ms: Timestamp,
     /// The end of the last outage in which alerts have expired in external Alertmanagers.
     expired_ms: Option<Timestamp>,
+    /// The last slot that was evaluated without writes, and whether the next one will be.
+    fallback_ms: Option<Timestamp>,
+    is_falling_back: bool,
     /// Those of the operator's file, if it is that of the workspace.
     alertmanagers: Option<watch::Receiver<Vec<Arc<Alertmanager>>>>,
 }
@@ -112,6 +116,8 @@ impl Driver {
             added_rules: BTreeMap::new(),
             passed_ms: Timestamp::MIN,
             expired_ms: None,
+            fallback_ms: None,
+            is_falling_back: false,
             alertmanagers,
         }
     }
@@ -162,16 +168,26 @@ impl Driver {
             self.may_have_written = false;
             return self.commit(revision, 1, assignment.schedule.at(now_ms), Vec::new()).await;
         };
-        let (next, missed) = assignment.schedule.next(last, now_ms, self.overruns >= OVERRUNS_MAX);
-        self.note_expiry(&outages, last);
-        self.send_late_alerts(last, now_ms).await;
         let node = Arc::clone(&self.node);
         let leader = Arc::clone(&self.leader);
         let id = self.id.clone();
+        self.fallback_ms = self.fallback_ms.filter(|_| !outages.is_empty());
         let gate = Gate { node: &node, leader: &leader, outages: &outages, id: &id, revision, assignment };
+        if let Some(stoppage) = monitor::stoppage(&node, &leader) {
+            return Box::pin(self.fall_back(&gate, stoppage)).await;
+        }
+        self.end_fallback();
+        let (next, missed) = assignment.schedule.next(last, now_ms, self.overruns >= OVERRUNS_MAX);
+        self.note_expiry(&outages, last);
+        self.send_late_alerts(last, now_ms).await;
         let is_overrunning = self.overruns > 0;
         let position = GroupPosition { schedule: assignment.schedule, last, next, passed_ms: self.passed_ms, is_overrunning, now_ms };
-        let Some(pass) = Box::pin(self.next_pass(&gate, position)).await? else {
+        let planned = tokio::select! {
+            biased;
+            planned = Box::pin(self.next_pass(&gate, position)) => planned?,
+            () = monitor::stopped(&node, &leader), if outages.last().is_some_and(|outage| !outage.has_ended_by(now_ms)) => return Ok(()),
+        };
+        let Some(pass) = planned else {
             self.attempted_ms = None;
             // The state may lack the wait: none was stored before feature level 12.
             let is_unstored = self.is_waiting && self.read(|state| state.waiting.is_empty() && state.cursor == last) == Some(true);

@@ -1,10 +1,11 @@
 //! Evaluates one slot of one rule group, on any node.
 
 mod admit;
+pub(super) mod fallback;
 mod inherit;
 mod templates;
 
-use super::outage::RuleTurn;
+use super::outage::{RuleTurn, SlotWait, keeps_target_labels};
 use super::queries::{Failure, Querier};
 use super::restore::Restoration;
 use super::room;
@@ -175,7 +176,7 @@ async fn evaluate(node: &RulesHandle, workspace: &Arc<Workspace>, group: &Arc<Gr
     let querier = querier.with_barriers(&writer.barriers);
     let room_bytes = task.alerts_room_bytes;
     let load_max = AlertLoad::default();
-    let mut run = Run { node, workspace, group, task, querier, room_bytes, load_max, work: WorkTurn::default(), turn: None };
+    let mut run = Run { node, workspace, group, task, querier, room_bytes, load_max, work: WorkTurn::default(), turn: None, wait: None };
     let mut results = vec![RuleResult::default(); group.compiled.len()];
     for (place, &index) in group.stages.iter().flat_map(|stage| stage.iter().enumerate()) {
         // A stage reads the results of the earlier ones.
@@ -183,8 +184,8 @@ async fn evaluate(node: &RulesHandle, workspace: &Arc<Workspace>, group: &Arc<Gr
             writer.flush().await?;
         }
         let (began, result) = (Instant::now(), &mut results[index]);
-        run.turn = task.turns.get(&index);
-        if run.turn.is_some_and(RuleTurn::is_idle) {
+        run.turn = task.turns.get(&index).cloned();
+        if run.turn.as_ref().is_some_and(RuleTurn::is_idle) {
             tracker.keep(index);
             continue;
         }
@@ -246,7 +247,9 @@ struct Run<'a> {
     /// The temporary memory of the current rule.
     work: WorkTurn,
     /// That of the current rule.
-    turn: Option<&'a RuleTurn>,
+    turn: Option<RuleTurn>,
+    /// Why all or some of its results are frozen, if its group has fallen back.
+    wait: Option<SlotWait>,
 }
 
 impl Run<'_> {
@@ -293,11 +296,15 @@ impl Run<'_> {
         Ok(outcome)
     }
 
-    async fn query(&self, index: usize, query_time: &mut Duration, stats: &mut RuleStats) -> Result<Vec<Sample>, Failure> {
+    async fn query(&mut self, index: usize, query_time: &mut Duration, stats: &mut RuleStats) -> Result<Vec<Sample>, Failure> {
         let compiled = &self.group.compiled[index];
         let queried = self.querier.run(&compiled.text, &compiled.expr, *query_time).await;
         *query_time = queried.duration;
         stats.samples_read += queried.samples_read;
+        if let Some(shortage) = queried.shortage {
+            self.turn = Some(shortage.turn(keeps_target_labels(&self.group.definition.rules[index])));
+            self.wait = shortage.wait;
+        }
         queried.samples
     }
 

@@ -1,6 +1,6 @@
 //! Sends alerts to external Alertmanagers as Prometheus does: in batches, and again after the resend delay.
 
-mod post;
+pub(crate) mod post;
 mod queue;
 
 pub(crate) use post::{Batch, serve};

@@ -9,12 +9,16 @@
 //! | `survey`, `backlog`, `surveys` | Which samples of a selector are missing, and whether they are still awaited |
 //! | `needs` | Whether one slot of a scope waits, is skipped or is evaluated |
 //! | `cursors`, `plan`, `gate` | How far each scope is, and which are evaluated next |
+//! | `fallback`, `missing`, `memory` | What rules read while the outage lasts, and which alerts are frozen |
 
 mod backlog;
 mod catalog;
 mod cursors;
+mod fallback;
 mod gate;
 pub(super) mod inputs;
+mod memory;
+mod missing;
 pub(crate) mod monitor;
 mod needs;
 mod plan;
@@ -25,7 +29,9 @@ mod surveys;
 
 pub use backlog::BacklogTimes;
 pub(super) use cursors::{Pass, RuleCursors, RuleTurn};
-pub(super) use gate::Gate;
+pub(super) use fallback::{FallbackReader, Shortage};
+pub(super) use gate::{FallbackInputs, Gate, RuleRole, keeps_target_labels};
+pub(super) use monitor::Stoppage;
 pub(super) use plan::{GroupPosition, RuleWait, SlotWait};
 
 use super::state::GroupId;
@@ -61,6 +67,10 @@ impl Outage {
 
     pub(crate) const fn has_ended_by(self, time_ms: Timestamp) -> bool {
         self.end_ms <= time_ms
+    }
+
+    const fn is_ongoing(&self) -> bool {
+        self.end_ms == Self::ONGOING
     }
 
     /// Whether this is the moment at which a node began to answer writes with 503. Any series can fall behind in the following
@@ -103,6 +113,7 @@ pub(crate) struct Recovery {
     surveys: surveys::Surveys,
     /// By group and rule key, the earliest slot whose results are outstanding. A rule that keeps up with its group need not be listed.
     next_slots: Mutex<BTreeMap<GroupId, BTreeMap<u64, Timestamp>>>,
+    fallback: Mutex<memory::FallbackMemory>,
     /// Signals that one of those slots has changed.
     pub(super) progressed: tokio::sync::Notify,
 }

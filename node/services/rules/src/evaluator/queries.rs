@@ -1,5 +1,6 @@
 //! Runs the queries of rules through the query frontend, so that the limits of the workspace apply and its usage is metered.
 
+use super::outage::{FallbackReader, Shortage};
 use crate::RulesHandle;
 use alerting::rules::{RuleGroup, Sample, SampleValue};
 use base::compute::cores;
@@ -18,7 +19,7 @@ use tokio::time::Instant;
 const SLOW: Duration = Duration::from_secs(1);
 const RATE_LIMIT_PAUSE: Duration = Duration::from_millis(250);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-const NOT_A_VECTOR: &str = "rule result is not a vector or scalar";
+pub(super) const NOT_A_VECTOR: &str = "rule result is not a vector or scalar";
 
 /// Why a query or a write of a rule has no result.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -70,6 +71,14 @@ pub(super) struct Queried {
     pub(super) samples_read: u64,
     /// The time that it ran, without waiting.
     pub(super) duration: Duration,
+    /// Set if its group has fallen back.
+    pub(super) shortage: Option<Shortage>,
+}
+
+impl Default for Queried {
+    fn default() -> Self {
+        Self { samples: Ok(Vec::new()), samples_read: 0, duration: Duration::ZERO, shortage: None }
+    }
 }
 
 /// Runs the queries of one evaluation time.
@@ -79,6 +88,8 @@ pub(super) struct Querier<'a> {
     scope: QueryScope,
     /// Why the sources of the group may not be read.
     refusal: Option<Failure>,
+    /// Replaces the query frontend.
+    fallback: Option<&'a FallbackReader<'a>>,
     lanes: Arc<Lanes>,
     params: QueryParams,
     /// Until when a query waits for the workspace's query rate.
@@ -106,7 +117,7 @@ impl<'a> Querier<'a> {
         let scope = QueryScope { workspace: Arc::clone(workspace), sources: Vec::new(), barriers: None };
         let now = Instant::now();
         let download_deadline = now + throttle_deadline.saturating_duration_since(now) / 2;
-        Self { node, scope, refusal: None, lanes, params, throttle_deadline, download_deadline }
+        Self { node, scope, refusal: None, fallback: None, lanes, params, throttle_deadline, download_deadline }
     }
 
     /// Gives subqueries the default step of the workspace.
@@ -127,10 +138,17 @@ impl<'a> Querier<'a> {
         Self { scope: QueryScope { barriers: Some(Arc::clone(barriers)), ..self.scope }, ..self }
     }
 
+    pub(super) fn with_fallback(self, reader: &'a FallbackReader<'a>) -> Self {
+        Self { fallback: Some(reader), ..self }
+    }
+
     /// Evaluates `expr`, which was parsed from `text`. `last_duration` is what the rule's query took the last time.
     pub(super) async fn run(&self, text: &Arc<str>, expr: &Expr, last_duration: Duration) -> Queried {
         if let Some(refusal) = self.refusal.clone() {
-            return Queried { samples: Err(refusal), samples_read: 0, duration: Duration::ZERO };
+            return Queried { samples: Err(refusal), ..Queried::default() };
+        }
+        if let Some(reader) = self.fallback {
+            return Box::pin(reader.query(text, expr, self.params)).await;
         }
         let lane = if last_duration >= SLOW { &self.lanes.slow } else { &self.lanes.fast };
         let (result, duration) = self.answer_or_time_out(lane, text, expr, self.params, last_duration).await;
@@ -139,8 +157,9 @@ impl<'a> Querier<'a> {
                 samples: samples_of(output.value).ok_or_else(|| Failure::rule(NOT_A_VECTOR)),
                 samples_read: output.stats.samples_queryable,
                 duration,
+                shortage: None,
             },
-            Err(error) => Queried { samples: Err(error.into()), samples_read: 0, duration },
+            Err(error) => Queried { samples: Err(error.into()), duration, ..Queried::default() },
         }
     }
 
@@ -226,7 +245,7 @@ impl<'a> Querier<'a> {
                 }
                 self.run(&text.into(), &expr, last_duration).await
             }
-            Err(error) => Queried { samples: Err(error.into()), samples_read: 0, duration: Duration::ZERO },
+            Err(error) => Queried { samples: Err(error.into()), ..Queried::default() },
         }
     }
 }

@@ -47,7 +47,13 @@ impl Volatile {
     /// The number of rules of which at least one alert, or the whole result, waits for samples.
     pub(super) fn waiting_rules(&self) -> usize {
         let rules = |group: &Running| group.orders.borrow().assignment.as_ref().map_or(0, |assignment| assignment.group.compiled.len());
-        let waiting = |group: &Running| if group.progress.wait_reason.is_some() { rules(group) } else { group.progress.waits.len() };
+        let waiting = |group: &Running| {
+            if group.progress.wait_reason.is_some() && group.progress.fallback_ms.is_none() {
+                rules(group)
+            } else {
+                group.progress.waits.len()
+            }
+        };
         self.groups.lock().values().map(waiting).sum()
     }
 

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 /// How many slots are read. More than one, because a rule that fails writes nothing and keeps its series.
 const SLOTS_READ: i64 = 5;
 
-fn selectors(output: &Output) -> Vec<Vec<Matcher>> {
+pub(super) fn selectors(output: &Output) -> Vec<Vec<Matcher>> {
     let names = if output.is_alert { vec![ALERTS, ALERTS_FOR_STATE] } else { vec![output.name.as_str()] };
     let selector = |metric: &str| {
         let own = [(METRIC_NAME, metric)].into_iter().chain(output.is_alert.then_some((ALERT_NAME, output.name.as_str())));

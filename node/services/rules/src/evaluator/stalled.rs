@@ -35,8 +35,8 @@ fn reads_no_series(running: &Running, key: u64) -> bool {
 impl StalledAlerts {
     /// A rule is confirmed by its own last slot, or by its group's while it waits for the backlog of an outage that has ended.
     ///
-    /// During an outage, a rule without inputs may still be evaluated. That confirms nothing, because a dead man's switch takes its alert
-    /// to mean that the other rules run.
+    /// During an outage, a rule without inputs may still be evaluated. A dead man's switch takes its alert to mean that the other rules
+    /// run, so that confirms it only if they have fallen back and none is frozen.
     pub(crate) fn find(leader: &Leader, now_ms: Timestamp, resend_ms: i64) -> Self {
         let progress = |group: &GroupState| {
             let slot_ms = |key| group.waiting.get(key).copied().unwrap_or(group.cursor.slot_ms);
@@ -53,11 +53,16 @@ impl StalledAlerts {
             let (running, oldest_ms) = (groups.get(&id), now_ms.saturating_sub(validity_ms(cursor, resend_ms)));
             for RuleProgress { key, slot_ms, alerts } in rules {
                 let confirmed_ms = match (outage_ms, running) {
+                    (Some(_), Some(Running { progress, .. })) if progress.fallback_ms.is_some() => {
+                        progress.waits.get(&key).map(|wait| wait.evaluated_ms).or(progress.fallback_ms).unwrap_or(slot_ms)
+                    }
                     (None, Some(running)) if running.progress.waits.contains_key(&key) => cursor.slot_ms,
                     (Some(start_ms), Some(running)) if start_ms < oldest_ms && reads_no_series(running, key) => start_ms,
                     _ => slot_ms,
                 };
-                if confirmed_ms < oldest_ms { &mut found.stalled } else { &mut found.current }.push(alerts);
+                let last_fallback_ms = running.and_then(|running| running.progress.fallback_ms).filter(|_| outage_ms.is_none());
+                if Some(confirmed_ms).max(last_fallback_ms) < Some(oldest_ms) { &mut found.stalled } else { &mut found.current }
+                    .push(alerts);
             }
         }
         if found.stalled.is_empty() { Self::default() } else { found }

@@ -48,7 +48,8 @@ pub struct State {
     pub(super) alerts_bytes: usize,
     /// By namespace and name.
     groups: BTreeMap<String, BTreeMap<String, GroupState>>,
-    /// The outages of the last hour. Written from feature level 11 on.
+    /// The outages of the last hour. Written from feature level 11 on. The last one is ongoing if the groups have fallen back for it,
+    /// which a leader of 0.5.0 discards.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) outages: Vec<Outage>,
     /// Up to this time, there was no outage besides `outages`. Only feature level 11 writes it.

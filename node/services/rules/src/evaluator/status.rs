@@ -136,6 +136,8 @@ pub(super) struct Progress {
     pub(super) delay_reason: Option<String>,
     /// What the whole group waits for.
     pub(super) wait_reason: Option<String>,
+    /// The last slot that was evaluated without writes. It stays until an ordinary one is committed.
+    pub(super) fallback_ms: Option<Timestamp>,
     /// By rule key.
     pub(super) waits: BTreeMap<u64, RuleWait>,
     /// Whether one of those has waited for longer than senders usually lag.

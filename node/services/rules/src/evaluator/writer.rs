@@ -55,13 +55,7 @@ impl<'a> Writer<'a> {
 
     /// Queues the samples of a rule, and a stale marker for each series that has `ended`.
     pub(super) async fn push(&mut self, rule: usize, samples: Vec<Sample>, ended: Vec<Labels>) -> Result<(), Failure> {
-        let timestamp_ms = self.time_ms;
-        let stored = |Sample { labels, value }| match value {
-            SampleValue::Float(value) => RuleSample { labels, timestamp_ms, value: Value::Float(value) },
-            SampleValue::Histogram(histogram) => RuleSample { labels, timestamp_ms, value: Value::Histogram(histogram) },
-        };
-        let markers = ended.into_iter().map(|labels| Sample { labels, value: SampleValue::Float(stale_nan()) });
-        let samples: Vec<RuleSample> = samples.into_iter().chain(markers).map(stored).collect();
+        let samples = rule_samples(self.time_ms, samples, ended);
         if samples.is_empty() {
             return Ok(());
         }
@@ -117,6 +111,16 @@ impl<'a> Writer<'a> {
             }
         }
     }
+}
+
+/// Returns the results of a rule, and a stale marker for each series that has `ended`.
+pub(super) fn rule_samples(timestamp_ms: Timestamp, samples: Vec<Sample>, ended: Vec<Labels>) -> Vec<RuleSample> {
+    let stored = |Sample { labels, value }| match value {
+        SampleValue::Float(value) => RuleSample { labels, timestamp_ms, value: Value::Float(value) },
+        SampleValue::Histogram(histogram) => RuleSample { labels, timestamp_ms, value: Value::Histogram(histogram) },
+    };
+    let markers = ended.into_iter().map(|labels| Sample { labels, value: SampleValue::Float(stale_nan()) });
+    samples.into_iter().chain(markers).map(stored).collect()
 }
 
 fn is_marker(sample: &RuleSample) -> bool {

@@ -2,7 +2,8 @@
 
 use crate::ScraperHandle;
 use crate::rpc::{Message, ask};
-use db_client::scrape::ScrapeQueues;
+use db_client::recent::{LeftOut, RecentRead};
+use db_client::scrape::{RecentScrapes, ScrapeQueues};
 use futures::future::{BoxFuture, join, join_all};
 use model::StoreId;
 use model::planted::{self, Bug};
@@ -33,6 +34,16 @@ impl ScrapeQueues for ScraperHandle {
     fn settled<'a>(&'a self, workspace: &'a str, since_ms: i64) -> BoxFuture<'a, BTreeSet<u64>> {
         Box::pin(async move { super::settled::gather(self, workspace, since_ms).await.unwrap_or_default() })
     }
+
+    fn gone(&self, workspace: &str) -> BTreeSet<u64> {
+        // A target is not gone just because its discovery has not answered.
+        let is_complete = self.leaders.get(workspace).is_some_and(|findings| findings.is_complete);
+        if is_complete { self.known_targets.gone(self, workspace) } else { BTreeSet::new() }
+    }
+
+    fn recent<'a>(&'a self, workspace: &'a str, read: &'a RecentRead) -> BoxFuture<'a, Result<RecentScrapes, LeftOut>> {
+        Box::pin(super::recent::gather(self, workspace, read))
+    }
 }
 
 /// As [`ScrapeQueues::flush`], for this node alone.
@@ -58,7 +69,7 @@ pub(crate) fn flush_after(node: &Arc<ScraperHandle>, workspace: &str, scrapes: T
 }
 
 /// Returns the other nodes that may have scrapes of the workspace. A workspace without pools costs no request.
-fn scraping_peers(node: &ScraperHandle, workspace: &str) -> impl Iterator<Item = StoreId> {
+pub(super) fn scraping_peers(node: &ScraperHandle, workspace: &str) -> impl Iterator<Item = StoreId> {
     let has_pools = node.lists.get(workspace).is_some_and(|list| !list.pools.is_empty());
     let may_ask = has_pools && !planted::is(Bug::OtherQueuesNotFlushed);
     let others = if may_ask { node.lists.reachable(node) } else { Vec::new() };

@@ -3,6 +3,7 @@
 
 use crate::ScraperHandle;
 use crate::rpc::{Message, ask};
+use db_client::scrape::ScrapeQueues;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -37,9 +38,7 @@ pub(super) async fn gather(node: &ScraperHandle, workspace: &str, since_ms: i64)
     let others =
         join_all(node.peers.others().into_keys().map(|store| ask::<Option<TargetProgress>>(node, store, workspace, &message))).await;
     let all: Vec<TargetProgress> = others.into_iter().map(|answer| answer.ok()?).chain([Some(own)]).collect::<Option<_>>()?;
-    // A target is not gone just because its discovery has not answered.
-    let is_complete = node.leaders.get(workspace).is_some_and(|findings| findings.is_complete);
-    let mut settled = if is_complete { node.known_targets.gone(node, workspace) } else { BTreeSet::new() };
+    let mut settled = node.gone(workspace);
     settled.extend(all.iter().flat_map(|progress| &progress.current));
     settled.retain(|key| all.iter().all(|progress| !progress.behind.contains(key)));
     Some(settled)

@@ -2,7 +2,7 @@
 
 use super::backlog::{Queued, Waiting};
 use super::flush::{FLUSH_REQUESTS_MAX, FlushRequest};
-use super::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, Write, current_workspace, spool, turn};
+use super::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, Write, current_workspace, recent, spool, turn};
 use crate::scheduler::TICK_MS;
 use crate::{ScraperHandle, metrics};
 use base::task::isolated;
@@ -107,6 +107,10 @@ impl QueueWriter {
     async fn spool_round(&mut self) -> bool {
         let round = self.node.queue.backlog.lock().take_all(&self.workspace);
         let bytes = round.iter().map(|waiting| waiting.bytes).sum();
+        // What a node sees while it is cut off says nothing about its targets.
+        if !turn::is_cut_off(&self.node) && !self.is_closing() {
+            recent::keep(&self.node, &self.workspace, &round).await;
+        }
         spool::append(&self.node, &self.workspace, round).await;
         self.progressed_at = Instant::now();
         self.is_blocked = false;

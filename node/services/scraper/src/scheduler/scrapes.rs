@@ -341,8 +341,14 @@ impl Scraped {
     fn push(&self, node: &Arc<ScraperHandle>, slot_ms: i64, batch: Box<dyn ScrapeBatch>) {
         let is_subsecond = self.members.lock().iter().any(|member| Slots::new(0, member.entry.target.interval_ms).is_subsecond());
         self.samples.store(batch.samples(), Ordering::Relaxed);
-        let write =
-            Write { batch: batch.into(), slot_ms, created_ms: self.created_ms, status: Arc::clone(&self.write_status), is_subsecond };
+        let write = Write {
+            batch: batch.into(),
+            slot_ms,
+            created_ms: self.created_ms,
+            status: Arc::clone(&self.write_status),
+            is_subsecond,
+            is_buffered: Arc::default(),
+        };
         queue::push(node, &self.workspace, self.hash, write);
     }
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 const WORKERS: &[(Duty, &[&str])] = &[
     (Duty::Rules, &["control group leaders", "control group leader", "rule evaluator", "rule group", "outage monitor"]),
     (Duty::Alerts, &["alertmanager", "notification", "notification recorder", "external Alertmanager", "alert pool"]),
-    (Duty::Scrapes, &["scrape scheduler", "scrape", "scrape writer", "scrape backfill", "write of subsecond scrapes"]),
+    (Duty::Scrapes, &["scrape scheduler", "scrape", "scrape writer", "scrape backfill", "recent scrapes", "write of subsecond scrapes"]),
     (Duty::Discovery, &["scrape leaders", "scrape leader", "scrape announcements", "scrape lists"]),
     (Duty::Forwarding, &["forwarding", "remote write destination", "remote write sender"]),
     (Duty::Checkpoints, &["checkpoint keeper", "control group checkpoints"]),

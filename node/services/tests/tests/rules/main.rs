@@ -5,11 +5,11 @@
 mod deliveries;
 mod edits;
 mod evaluation;
+mod fallback;
 mod memory;
 mod pauses;
 mod scrapes;
 mod takeover;
-mod watchdog;
 
 use alerting::alertmanager::definition::wrap;
 use alerting::alertmanager::view::AlertView;

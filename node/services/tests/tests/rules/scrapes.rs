@@ -1,6 +1,7 @@
 //! What it costs a rule to wait for the scrapes that were answered before its slot.
 
-use db_client::scrape::ScrapeQueues;
+use db_client::recent::{LeftOut, RecentRead};
+use db_client::scrape::{RecentScrapes, ScrapeQueues};
 use futures::future::BoxFuture;
 use scrape_config::job::Protocol;
 use scrape_config::result::Body;
@@ -25,6 +26,14 @@ impl ScrapeQueues for StuckQueues {
     }
 
     fn settled<'a>(&'a self, _: &'a str, _: i64) -> BoxFuture<'a, BTreeSet<u64>> {
+        Box::pin(std::future::pending())
+    }
+
+    fn gone(&self, _: &str) -> BTreeSet<u64> {
+        BTreeSet::new()
+    }
+
+    fn recent<'a>(&'a self, _: &'a str, _: &'a RecentRead) -> BoxFuture<'a, Result<RecentScrapes, LeftOut>> {
         Box::pin(std::future::pending())
     }
 }

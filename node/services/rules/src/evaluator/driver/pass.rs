@@ -12,10 +12,12 @@ use crate::log::{Level, Log};
 use crate::metrics;
 use alerting::rules::{AlertLoad, Change, LATE_SLOT_MS, SlotTiming};
 use db_client::CallError;
+use futures::future::select;
 use model::time::duration;
 use model::{StoreId, Timestamp};
 use rule_definitions::definition::{Group, Output};
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -39,7 +41,7 @@ pub(super) struct DuePass {
 }
 
 impl Driver {
-    /// Gives up if an outage begins that `observed` lacks.
+    /// Gives up if an outage begins that `observed` lacks, or the group falls back.
     pub(super) async fn evaluate(&mut self, gate: &Gate<'_>, due: DuePass, observed: &[Outage]) -> Result<(), CallError> {
         let Gate { node, leader, revision, assignment, .. } = *gate;
         let DuePass { pass, sequence, last, missed } = due;
@@ -64,10 +66,13 @@ impl Driver {
         task.behind_ms = self.cursors.earliest().into_values().min().map(|earliest_ms| (last.slot_ms - earliest_ms).max(0));
         let cursor = task.cursor_after();
         let mut postponed = recovery::postpone(&assignment.group, &mut task);
+        let interrupted = async {
+            select(pin!(monitor::interrupted(node, leader.workspace(), observed)), pin!(monitor::stopped(node, leader))).await;
+        };
         let mut results = tokio::select! {
             biased;
             // A query that waits for a shard would be answered at the end of the outage, before any backlog.
-            () = monitor::interrupted(node, leader.workspace(), observed) => {
+            () = interrupted => {
                 self.may_have_written = true;
                 self.attempted_ms = None;
                 return Ok(());
@@ -151,7 +156,7 @@ impl Driver {
         if self.lacks_room { Err(CallError::unavailable("the group has too many alerts for another node")) } else { Ok(()) }
     }
 
-    fn task(&self, revision: u64, assignment: &Assignment, last: Cursor, slot: Cursor, store: StoreId) -> Task {
+    pub(super) fn task(&self, revision: u64, assignment: &Assignment, last: Cursor, slot: Cursor, store: StoreId) -> Task {
         let mut retired = Vec::new();
         if self.committed_version != Some(assignment.version) && slot.slot_ms > last.slot_ms {
             let current: BTreeSet<&Output> = assignment.group.compiled.iter().map(|rule| &rule.output).collect();
@@ -209,7 +214,7 @@ impl Driver {
     }
 
     /// Takes the changes out of `results`. Returns those to commit, and the new values of alerts, which only the leader keeps.
-    fn edits(&self, group: &Group, results: &mut [RuleResult], timing: SlotTiming) -> (Vec<Edit>, Vec<AlertValue>) {
+    pub(super) fn edits(&self, group: &Group, results: &mut [RuleResult], timing: SlotTiming) -> (Vec<Edit>, Vec<AlertValue>) {
         let (mut edits, mut values) = (Vec::new(), Vec::new());
         for (compiled, result) in group.compiled.iter().zip(results).filter(|(_, result)| !result.changes.is_empty()) {
             let (rule, mut is_linked) = (compiled.key, false);
@@ -230,7 +235,7 @@ impl Driver {
         (edits, values)
     }
 
-    fn log_failures(&self, group: &Group, results: &[RuleResult]) {
+    pub(super) fn log_failures(&self, group: &Group, results: &[RuleResult]) {
         let Some(log) = Log::of(&self.node, self.leader.workspace()) else { return };
         let GroupId { namespace, name } = &self.id;
         for (rule, result) in group.definition.rules.iter().zip(results) {

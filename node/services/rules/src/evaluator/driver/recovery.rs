@@ -113,7 +113,10 @@ pub(super) fn postpone(group: &Group, task: &mut Task) -> BTreeMap<usize, Vec<Ch
         let skipped_ms = if task.skipped.contains(&index) { task.slot.interval_ms } else { 0 };
         let Some(alerts) = task.alerts.get_mut(&rule.key).filter(|_| turn.is_some() || skipped_ms > 0) else { continue };
         let change = |alert: &Alert| {
-            let unseen_ms = turn.map_or(Some(0), |turn| turn.of(&alert.labels).map(|turn| turn.unseen_ms))? + skipped_ms;
+            let unseen_ms = turn.map_or(Some(0), |turn| turn.of(&alert.labels).map(|turn| turn.unseen_ms))?;
+            // It has seen the slots up to its last change, which can be one of the fallback.
+            let since_change_ms = alert.lifecycle.changed_ms.map(|changed_ms| task.slot.slot_ms - changed_ms - task.slot.interval_ms);
+            let unseen_ms = since_change_ms.map_or(unseen_ms, |since_ms| unseen_ms.min(since_ms.max(0))) + skipped_ms;
             (unseen_ms > 0 && alerts.0.is_due(&alert.labels, task.slot.slot_ms)).then(|| later_by(alert, unseen_ms))?
         };
         let changes: Vec<Change> = alerts.0.active().filter_map(change).collect();

@@ -30,7 +30,8 @@ impl Driver {
     /// Notes the end of an outage in which the alerts of the group have expired in external Alertmanagers.
     pub(super) fn note_expiry(&mut self, outages: &[Outage], slot: Cursor) {
         let validity_ms = validity_ms(slot, millis(self.node.local.config().rules.resend_delay));
-        self.expired_ms = outages.iter().rfind(|outage| outage.end_ms - outage.start_ms >= validity_ms).map(|outage| outage.end_ms);
+        let silent_ms = |outage: &Outage| outage.end_ms - self.fallback_ms.map_or(outage.start_ms, |sent_ms| sent_ms.max(outage.start_ms));
+        self.expired_ms = outages.iter().rfind(|outage| silent_ms(outage) >= validity_ms).map(|outage| outage.end_ms);
     }
 
     /// Sends the alerts that are due at the time of `slot`.
@@ -44,6 +45,10 @@ impl Driver {
             for key in withheld {
                 Arc::make_mut(&mut rule.alerts.0).apply(Change::Remove { key });
             }
+        }
+        if self.is_falling_back {
+            let unconfirmed = self.unconfirmed_rules();
+            rules.retain(|key, _| !unconfirmed.contains(key));
         }
         rules.extend(Box::pin(self.report_lost_access(slot)).await);
         self.sent.enqueue(&self.node, &self.leader, slot, rules).await;

@@ -69,7 +69,7 @@ impl Run<'_> {
                 (expansion.clone(), Arc::clone(&settings), std::mem::take(known));
             let (time_ms, limit, external_url) = (self.task.slot.slot_ms, self.group.definition.limit, self.task.external_url.clone());
             let slot = self.node.rule_templates.acquire(&self.workspace.record.id).await;
-            let turn = self.turn.cloned();
+            let turn = self.turn.clone();
             let load_max = self.load_max;
             let expand = move || {
                 let (_slot, wanted) = (slot, RefCell::new(BTreeSet::new()));

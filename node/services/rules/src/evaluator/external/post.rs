@@ -7,11 +7,13 @@ use crate::detours::watch_attempt;
 use crate::group::{Leader, post_alerts_through};
 use crate::log::{Level, Log};
 use crate::{RulesHandle, metrics};
+use alerting::rules::Alert;
 use base::reach::Reach;
 use db_client::CallError;
+use futures::future::join_all;
 use meta::state::WorkspaceRecord;
-use model::Labels;
 use model::time::format_time;
+use model::{Labels, Timestamp};
 use notify::ServerAddress;
 use relabel::{Relabel, Relabelled};
 use rule_definitions::destination::{Alertmanager, Key, Route};
@@ -52,6 +54,28 @@ pub(super) async fn drain(node: Arc<RulesHandle>, leader: Arc<Leader>, key: Key)
             metrics::count_dropped_notifications(id, alerts);
         }
     }
+}
+
+/// Makes one attempt to send firing alerts to each Alertmanager of a workspace, from this node and without a queue.
+pub(crate) async fn post_unqueued(node: &RulesHandle, id: &str, alerts: &[Alert], valid_until_ms: Timestamp) {
+    let Some(workspace) = node.metadata.view().workspace(id).filter(|_| !node.local.is_paused()) else { return };
+    let Ok(External { alertmanagers, reach, settings, .. }) = node.definitions.external_alertmanagers(&workspace.record).await else {
+        return;
+    };
+    let due = |alert: &Alert| {
+        let period = alert.lifecycle.firing_period()?;
+        Some(Arc::new(DueAlert { rule: 0, alert: alert.clone(), period, generator_url: "".into(), valid_until_ms }))
+    };
+    let send = async |target: Target| {
+        let encoded = encode_all(node, &target, alerts.iter().filter_map(due).collect()).await;
+        if !encoded.is_empty()
+            && let Err(error) = post_to(node, &target, id, format!("[{}]", encoded.join(","))).await
+        {
+            tracing::warn!(workspace = id, alertmanager = target.alertmanager.key().0, error, "cannot send this node's alerts");
+        }
+    };
+    let target = |alertmanager| Target { alertmanager, reach: reach.clone(), settings: Arc::clone(&settings) };
+    join_all(alertmanagers.into_iter().map(target).map(send)).await;
 }
 
 async fn encode_all(node: &RulesHandle, target: &Target, batch: Vec<Arc<DueAlert>>) -> Vec<String> {

@@ -4,7 +4,7 @@ use super::inputs::{RuleInput, inputs_of, needs_series};
 use crate::evaluator::scheduler::Assignment;
 use crate::evaluator::slots::Schedule;
 use crate::evaluator::state::GroupId;
-use alerting::rules::{ALERTS, ALERTS_FOR_STATE, Rule};
+use alerting::rules::{ALERTS, ALERTS_FOR_STATE, Rule, RuleKind};
 use model::labels::METRIC_NAME;
 use model::{MatchOp, Matcher, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +16,8 @@ pub(super) struct RuleCatalog {
     pub(super) rules: Vec<CatalogRule>,
     /// The rules that write each metric.
     writers: BTreeMap<String, Vec<usize>>,
+    /// The rules whose results an alerting rule reads, directly or through other rules.
+    pub(super) feeding_alerts: BTreeSet<usize>,
 }
 
 #[derive(Debug)]
@@ -63,7 +65,10 @@ impl RuleCatalog {
                 rules.push(CatalogRule { group: id.clone(), key: rule.key, schedule: *schedule, inputs, producers, needs_series });
             }
         }
-        Self { revision, rules, writers }
+        let alerting = rules.iter().zip(definitions).filter(|(_, definition)| definition.kind == RuleKind::Alerting);
+        let read = alerting.flat_map(|(rule, _)| rule.producers.iter().copied()).collect();
+        let catalog = Self { revision, rules, writers, feeding_alerts: BTreeSet::new() };
+        Self { feeding_alerts: catalog.with_sources(read), ..catalog }
     }
 
     /// Returns the numbers of the rules of a group.
@@ -71,9 +76,11 @@ impl RuleCatalog {
         self.rules.partition_point(|rule| rule.group < *group)..self.rules.partition_point(|rule| rule.group <= *group)
     }
 
-    /// Whether a rule has written this sample. A sender can write a metric of the same name, but hardly at the time of a slot.
-    pub(super) fn is_result(&self, metric: &str, time_ms: Timestamp) -> bool {
-        self.writers.get(metric).into_iter().flatten().any(|number| self.rules[*number].schedule.sample_at(time_ms) == time_ms)
+    /// Returns the schedule of the rule that has written a sample. A sender can write a metric of the same name, but hardly at the time
+    /// of a slot.
+    pub(super) fn writer_of(&self, metric: &str, time_ms: Timestamp) -> Option<Schedule> {
+        let mut schedules = self.writers.get(metric).into_iter().flatten().map(|number| self.rules[*number].schedule);
+        schedules.find(|schedule| schedule.sample_at(time_ms) == time_ms)
     }
 
     /// Whether a rule, or one that it depends on, reads samples that are older than `age_ms`.
@@ -84,8 +91,11 @@ impl RuleCatalog {
 
     /// Returns `reader`, and the rules whose results it reads directly or through other rules.
     pub(super) fn sources_of(&self, reader: usize) -> BTreeSet<usize> {
-        let mut reached = BTreeSet::from([reader]);
-        let mut pending = vec![reader];
+        self.with_sources(BTreeSet::from([reader]))
+    }
+
+    fn with_sources(&self, mut reached: BTreeSet<usize>) -> BTreeSet<usize> {
+        let mut pending = Vec::from_iter(reached.iter().copied());
         while let Some(number) = pending.pop() {
             pending.extend(self.rules[number].producers.iter().filter(|producer| reached.insert(**producer)));
         }

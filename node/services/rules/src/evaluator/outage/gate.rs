@@ -2,13 +2,17 @@
 
 use super::catalog::{CatalogRule, RuleCatalog};
 use super::cursors::RuleCursors;
+use super::fallback::FallbackReader;
 use super::inputs::RuleInput;
+use super::missing::ReadTimes;
+use super::monitor::Stoppage;
 use super::needs::{Need, RuleNeeds};
 use super::plan::{GroupPlan, GroupPosition, plan};
 use super::surveys::{SurveyRequest, SurveySelector, selector_text};
 use super::{Outage, REPLAY_MS_MAX, Recovery, SILENCE_MS_MAX, WAIT_MS_MAX};
 use crate::RulesHandle;
 use crate::evaluator::scheduler::Assignment;
+use crate::evaluator::slots::Schedule;
 use crate::evaluator::sources;
 use crate::evaluator::state::{Cursor, GroupId};
 use crate::group::Leader;
@@ -18,8 +22,10 @@ use db_client::query::QueryScope;
 use model::labels::METRIC_NAME;
 use model::time::millis;
 use model::{MatchOp, Matcher, Timestamp};
+use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 /// How long the surveys of all its selectors may delay a group.
@@ -37,7 +43,53 @@ pub(crate) struct Gate<'a> {
     pub(crate) assignment: &'a Assignment,
 }
 
-impl Gate<'_> {
+/// What a rule means to a group that has fallen back.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RuleRole {
+    pub(crate) has_inputs: bool,
+    /// Whether an alert depends on its results.
+    pub(crate) feeds_alerts: bool,
+}
+
+/// What a slot of a group that has fallen back is evaluated with.
+#[derive(Debug)]
+pub(crate) struct FallbackInputs<'a> {
+    pub(crate) reader: FallbackReader<'a>,
+    /// By the index of the rule.
+    pub(crate) roles: Vec<RuleRole>,
+    /// The other groups whose results it reads.
+    pub(crate) producers: BTreeMap<GroupId, Schedule>,
+}
+
+impl<'a> Gate<'a> {
+    pub(crate) async fn fallback(&self, stoppage: Stoppage, slot: Cursor) -> Result<FallbackInputs<'a>, CallError> {
+        let workspace = self.node.metadata.view().workspace(self.leader.workspace()).ok_or(CallError::NotAssigned)?;
+        let catalog = self.catalog().await?;
+        let numbers = catalog.rules_of(self.id);
+        let role = |number: usize| RuleRole {
+            has_inputs: !catalog.rules[number].inputs.is_empty(),
+            feeds_alerts: catalog.feeding_alerts.contains(&number),
+        };
+        let roles = numbers.clone().map(role).collect();
+        let read = catalog.rules[numbers].iter().flat_map(|rule| &rule.producers).map(|number| &catalog.rules[*number]);
+        let producers = read.filter(|rule| rule.group != *self.id).map(|rule| (rule.group.clone(), rule.schedule)).collect();
+        let health = self.node.peers.health();
+        let processes = health.process_starts().into_iter().filter(|(store, _)| health.is_reachable(*store)).collect();
+        self.recovery().fallback.lock().note_processes(processes, self.leader.now()?);
+        let pending_ms = self.leader.read(|state| state.evaluator.oldest_pending_ms());
+        let alive_ms = pending_ms.max(self.outages.first().map(|first| first.start_ms)).unwrap_or(stoppage.start_ms).min(stoppage.start_ms);
+        let times = ReadTimes { outage_ms: stoppage.start_ms, alive_ms, end_ms: slot.sample_ms() };
+        let reader = FallbackReader {
+            node: self.node,
+            workspace,
+            recovery: &self.leader.evaluator().recovery,
+            catalog,
+            times,
+            current_targets: OnceCell::new(),
+        };
+        Ok(FallbackInputs { reader, roles, producers })
+    }
+
     /// Plans the next pass, and tells the other groups how far the rules of this one are.
     pub(crate) async fn plan(&self, cursors: &Arc<RuleCursors>, position: GroupPosition) -> Result<GroupPlan, CallError> {
         let catalog = self.catalog().await?;
@@ -56,6 +108,7 @@ impl Gate<'_> {
                 is_alert: definition.kind == RuleKind::Alerting,
                 has_scopes: definition.kind == RuleKind::Alerting && keeps_target_labels(definition),
                 for_ms: definition.for_ms,
+                is_ahead: definition.kind == RuleKind::Alerting && self.recovery().fallback.lock().has_happened,
                 reach_ms: starts.min().unwrap_or(0).saturating_neg(),
                 producers: producers.collect(),
                 ..RuleNeeds::default()
@@ -169,7 +222,7 @@ impl Gate<'_> {
 }
 
 /// Whether the labels of a rule leave `job` and `instance` as they are.
-fn keeps_target_labels(rule: &Rule) -> bool {
+pub(crate) fn keeps_target_labels(rule: &Rule) -> bool {
     let labels = rule.labels();
     ["job", "instance"].iter().all(|name| labels.get(name).is_none_or(|text| text.replace(' ', "") == format!("{{{{$labels.{name}}}}}")))
 }

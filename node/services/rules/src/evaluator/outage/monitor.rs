@@ -1,9 +1,11 @@
 //! Watches, on every node, when each workspace cannot be written.
 
 use super::{MEMORY_MS, Outage};
-use crate::RulesHandle;
+use crate::group::Leader;
+use crate::{ImportedHistory, RulesHandle};
+use db_client::Unwritable;
 use futures::future::BoxFuture;
-use model::Timestamp;
+use model::{Timestamp, WorkspaceId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +13,16 @@ use std::sync::Arc;
 const ROUND_MS: i64 = 1000;
 /// A shorter interruption counts as a failover.
 const OUTAGE_MS_MIN: i64 = 4000;
+
+/// Rule groups fall back after their workspace has lacked disk space or a majority for this long.
+const FALLBACK_AFTER_MS: i64 = 45_000;
+
+/// An outage that has lasted for so long that rule groups fall back.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stoppage {
+    pub(crate) start_ms: Timestamp,
+    pub(crate) cause: Unwritable,
+}
 
 /// The observations of this node.
 #[derive(Debug, Default)]
@@ -27,6 +39,8 @@ struct WriteHistories {
 struct WriteHistory {
     writable_ms: Timestamp,
     ended: Vec<Outage>,
+    /// Since when the current outage is known to be for lack of disk space or of a majority.
+    stoppage: Option<Stoppage>,
 }
 
 impl WriteHistory {
@@ -40,6 +54,7 @@ impl WriteHistory {
         self.ended.retain(|outage| (now_ms - MEMORY_MS..=now_ms + OUTAGE_MS_MIN).contains(&outage.end_ms));
         Outage::join(&mut self.ended);
         self.writable_ms = now_ms;
+        self.stoppage = None;
     }
 }
 
@@ -54,10 +69,13 @@ impl WriteHistories {
         let unwritable = node.peers.unwritable_shards(&meta);
         self.workspaces.retain(|id, _| meta.workspaces.contains_key(id));
         for workspace in meta.workspaces.values() {
-            let unobserved = WriteHistory { writable_ms: workspace.created_ms, ended: Vec::new() };
+            let unobserved = WriteHistory { writable_ms: workspace.created_ms, ended: Vec::new(), stoppage: None };
             let history = self.workspaces.entry(workspace.id.clone()).or_insert(unobserved);
             let generation = workspace.generations.iter().rfind(|generation| generation.from_ms <= now_ms);
-            if !generation.is_some_and(|generation| generation.shards.iter().any(|shard| unwritable.contains(shard))) {
+            let causes = || generation.iter().flat_map(|generation| &generation.shards).filter_map(|shard| unwritable.get(shard).copied());
+            if let Some(cause) = causes().find(|cause| *cause != Unwritable::NoLeader) {
+                history.stoppage.get_or_insert(Stoppage { start_ms: now_ms, cause }).cause = cause;
+            } else if causes().next().is_none() {
                 history.note_writable(now_ms);
             }
         }
@@ -93,6 +111,30 @@ fn outages_within(node: &RulesHandle, workspace: &str, ahead_ms: i64) -> Vec<Out
 pub(crate) async fn interrupted(node: &RulesHandle, workspace: &str, known: &[Outage]) {
     let newest_start = |outages: &[Outage]| outages.last().map(|outage| outage.start_ms);
     while newest_start(&outages(node, workspace)) <= newest_start(known) {
+        tokio::time::sleep(model::time::duration(ROUND_MS)).await;
+    }
+}
+
+/// Returns the outage for which the groups of a workspace fall back, if the other nodes confirm it. A new leader goes on at once.
+///
+/// The built-in alerts have [their own way](crate::builtin::fallback).
+pub(crate) fn stoppage(node: &RulesHandle, leader: &Leader) -> Option<Stoppage> {
+    let start_ms = (*leader.evaluator().recovery.ongoing_since_ms.lock())?;
+    let seen = node.write_monitor.0.lock().workspaces.get(leader.workspace())?.stoppage?;
+    let may_act = leader.workspace() != WorkspaceId::SYSTEM && *node.imported_history.borrow() == ImportedHistory::Complete;
+    let is_due = node.metadata.time().latest() - seen.start_ms >= FALLBACK_AFTER_MS;
+    let start_ms = leader.read(|state| {
+        let stored_ms = state.evaluator.outages.last().filter(|stored| stored.is_ongoing()).map(|stored| stored.start_ms);
+        // A new leader takes the cursors for the start, but those move until the groups fall back.
+        let earliest_ms = start_ms - FALLBACK_AFTER_MS - OUTAGE_MS_MIN;
+        stored_ms.or_else(|| is_due.then(|| state.evaluator.oldest_pending_ms().unwrap_or(start_ms).clamp(earliest_ms, start_ms)))
+    })?;
+    (may_act && !node.local.is_paused()).then_some(Stoppage { start_ms, ..seen })
+}
+
+/// Completes when the groups of a workspace fall back.
+pub(crate) async fn stopped(node: &RulesHandle, leader: &Leader) {
+    while stoppage(node, leader).is_none() {
         tokio::time::sleep(model::time::duration(ROUND_MS)).await;
     }
 }

@@ -75,6 +75,8 @@ pub(super) struct RuleNeeds {
     /// Whether its results are alerts that have the `job` and `instance` of their series.
     pub(super) has_scopes: bool,
     pub(super) for_ms: i64,
+    /// Whether its alerts have seen samples in memory that may never be stored. The samples before such a gap are outdated for them.
+    pub(super) is_ahead: bool,
     pub(super) needs: Vec<Need>,
     /// How far its own selectors reach back from a slot.
     pub(super) reach_ms: i64,
@@ -100,8 +102,9 @@ impl RuleNeeds {
     /// Whether a slot is not evaluated, because it lies in an outage that no backlog has filled, or would see no series at all.
     pub(super) fn skips(&self, scope: TargetScope, outages: &[Outage], slot_ms: Timestamp) -> bool {
         let mut outages = outages.iter().filter(|outage| !outage.is_refusal());
+        let is_unfilled = || self.coverages(scope).any(|(need, coverage)| need.is_unfilled(coverage, slot_ms));
         if outages.clone().any(|outage| (outage.start_ms..=outage.end_ms).contains(&slot_ms)) {
-            return self.coverages(scope).any(|(need, coverage)| need.is_unfilled(coverage, slot_ms));
+            return is_unfilled();
         }
         let Some(last) = outages.next_back().filter(|last| (last.end_ms..last.end_ms + SILENCE_MS_MAX).contains(&slot_ms)) else {
             return false;
@@ -109,15 +112,19 @@ impl RuleNeeds {
         let sees_no_results = slot_ms - self.reach_ms >= last.start_ms;
         let is_blind =
             |(need, coverage): (&Need, &Coverage)| need.is_blind(coverage, *last, slot_ms) && (need.producer.is_none() || sees_no_results);
-        self.coverages(scope).next().is_some() && self.coverages(scope).all(is_blind)
+        self.is_ahead && is_unfilled() || self.coverages(scope).next().is_some() && self.coverages(scope).all(is_blind)
     }
 
     /// Returns the end of an outage whose gap lies in a window of the slot, if the alerts that fired by then must not be resolved.
     ///
-    /// A restarted Prometheus cannot resolve them either, until they have fired again or have expired in Alertmanager.
+    /// A restarted Prometheus cannot resolve them either, until they have fired again or have expired in Alertmanager. After a
+    /// fallback, no slot of the outage resolves one.
     pub(super) fn keeps_fired_by_ms(&self, scope: TargetScope, outages: &[Outage], slot: Cursor) -> Option<Timestamp> {
         let Cursor { slot_ms, interval_ms, .. } = slot;
         let outage = outages.iter().rfind(|outage| outage.start_ms < slot_ms && !outage.is_refusal()).filter(|_| self.is_alert)?;
+        if self.is_ahead && slot_ms <= outage.end_ms {
+            return Some(outage.end_ms);
+        }
         let kept_ms = outage.end_ms.saturating_add(self.for_ms).min(outage.end_ms.max(outage.start_ms + EXPIRY_MS));
         // The slot that resolves is one interval later than the last that does not.
         let until_ms = kept_ms + (RESOLVE_DELAY_MS - interval_ms).max(interval_ms).min(RESOLVE_DELAY_MS);

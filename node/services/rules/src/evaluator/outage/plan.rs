@@ -24,6 +24,11 @@ pub(crate) enum SlotWait {
     /// The text omits the rule, whose namespace the reader may not be allowed to see.
     #[error("waiting after an outage for another rule, whose results are needed")]
     Producer,
+    #[error("frozen during an outage, because {reason}")]
+    Frozen { reason: String },
+    /// The rule reads no series, so a dead man's switch would take its alert to mean that all rules run.
+    #[error("not confirmed during an outage, because other rules are frozen")]
+    OtherRules,
 }
 
 impl SlotWait {

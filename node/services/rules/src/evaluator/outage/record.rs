@@ -4,7 +4,7 @@
 mod tests;
 
 use super::refusals::RefusalSpan;
-use super::{MEMORY_MS, Outage, REPLAY_MS_MAX, Recovery, SILENCE_MS_MAX, WAIT_MS_MAX};
+use super::{MEMORY_MS, Outage, REPLAY_MS_MAX, Recovery, SILENCE_MS_MAX, WAIT_MS_MAX, monitor};
 use crate::RulesHandle;
 use crate::evaluator::commit::propose;
 use crate::evaluator::state::{Command, State};
@@ -56,7 +56,7 @@ impl Recovery {
     pub(crate) async fn note_refusals(&self, leader: &Leader, span: RefusalSpan) -> Result<(), CallError> {
         let mut record = self.record.lock().await;
         let now_ms = leader.now()?;
-        leader.read(|state| record.ended.extend(&state.evaluator.outages));
+        leader.read(|state| record.ended.extend(state.evaluator.outages.iter().filter(|outage| !outage.is_ongoing())));
         record.note_refusals(span, now_ms);
         Outage::join(&mut record.ended);
         Ok(())
@@ -69,18 +69,27 @@ impl Recovery {
         let now_ms = leader.now()?;
         record.ended.extend(&stored);
         record.ended.retain(|outage| (now_ms - MEMORY_MS..=now_ms + AHEAD_MS_MAX).contains(&outage.end_ms));
-        let is_ongoing = observed.last().is_some_and(|outage| outage.end_ms == Outage::ONGOING);
+        let is_ongoing = observed.last().is_some_and(Outage::is_ongoing);
         if record.observed != observed || (is_ongoing && record.compared_at.is_none_or(|at| at.elapsed() >= ASK_INTERVAL)) {
             let mut confirmed = confirm(node, leader, observed, &record).await;
-            record.ongoing = confirmed.pop_if(|outage| outage.end_ms == Outage::ONGOING);
+            record.ongoing = confirmed.pop_if(|outage| outage.is_ongoing());
             *self.ongoing_since_ms.lock() = record.ongoing.map(|outage| outage.start_ms);
             record.ended.extend(confirmed);
             record.observed = observed.to_vec();
             record.compared_at = Some(Instant::now());
         }
         Outage::join(&mut record.ended);
-        if record.ended != stored {
-            propose(leader, Command::SetOutages(record.ended.clone())).await?;
+        let fallback = monitor::stoppage(node, leader).map(|stoppage| Outage { start_ms: stoppage.start_ms, end_ms: Outage::ONGOING });
+        let known = stored.last().copied().filter(Outage::is_ongoing);
+        if known.or(fallback).is_some() {
+            let mut memory = self.fallback.lock();
+            if !std::mem::replace(&mut memory.has_happened, true) && known.is_some() {
+                memory.lost_ms = Some(now_ms);
+            }
+        }
+        let current: Vec<Outage> = record.ended.iter().copied().chain(record.ongoing.and(known.or(fallback))).collect();
+        if current != stored {
+            propose(leader, Command::SetOutages(current)).await?;
         }
         let mut outages = record.ended.iter().copied().chain(record.ongoing).collect();
         Outage::join(&mut outages);
@@ -97,6 +106,7 @@ impl Recovery {
         if was_recovering && !record.is_recovering {
             *self.catalog.lock().await = None;
             self.surveys.clear();
+            *self.fallback.lock() = Default::default();
         }
         Ok(outages)
     }
@@ -133,6 +143,7 @@ fn suspected_outages(state: &State, observed: &[Outage], record: &OutageRecord) 
     // Groups with a query offset pass the start of an outage while it lasts.
     let start_ms = record.ongoing.map_or(known_ms, |outage| outage.start_ms.min(known_ms));
     let start_ms = record.ended.iter().filter(|outage| !outage.is_refusal()).map(|outage| outage.end_ms + 1).fold(start_ms, i64::max);
+    let start_ms = state.outages.last().filter(|stored| stored.is_ongoing()).map_or(start_ms, |stored| stored.start_ms);
     intersection(observed, &[Outage { start_ms, end_ms: Outage::ONGOING }])
 }
 

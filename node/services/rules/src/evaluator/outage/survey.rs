@@ -8,6 +8,8 @@ use super::{BacklogTimes, Outage, SILENCE_MS_MAX, WAIT_MS_MAX};
 use db_client::TargetScope;
 use model::Timestamp;
 use model::planted::{self, Bug};
+use model::sample::is_stale;
+use promql::RawSeries;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
@@ -17,7 +19,7 @@ pub(super) const HISTORY_MS: i64 = 300_000;
 /// A series with a longer interval is a rare push, for which nothing waits.
 const STEP_MS_MAX: i64 = 130_000;
 /// A series was punctual if its next sample was due at most this long before an outage.
-const PUNCTUAL_MS: i64 = 20_000;
+pub(super) const PUNCTUAL_MS: i64 = 20_000;
 /// A gap before newer samples counts as permanent after this time, unless it is being filled.
 const FILL_MS: i64 = 10_000;
 /// Writes can succeed this long before the end of an outage is noticed.
@@ -32,6 +34,15 @@ const TARGETS_MAX: usize = 10_000;
 pub(super) struct SampleTime {
     pub(super) time_ms: Timestamp,
     pub(super) is_stale: bool,
+}
+
+impl SampleTime {
+    /// Returns the floats of a series in order, and then its histograms.
+    pub(super) fn all_of(series: &RawSeries) -> impl Iterator<Item = Self> {
+        let floats =
+            series.timestamps.iter().zip(&series.values).map(|(time_ms, value)| Self { time_ms: *time_ms, is_stale: is_stale(*value) });
+        floats.chain(series.histograms.iter().map(|one| Self { time_ms: one.timestamp_ms, is_stale: one.histogram.is_stale() }))
+    }
 }
 
 /// Which samples the series of one scope have.

@@ -7,7 +7,6 @@ use crate::RulesHandle;
 use db_client::CallError;
 use db_client::TargetScope;
 use db_client::query::{QueryFailure, QueryScope};
-use model::sample::is_stale;
 use model::{Labels, Matcher, Timestamp};
 use parking_lot::Mutex;
 use promql::RawSeries;
@@ -213,16 +212,14 @@ impl SeriesCollector {
     fn add(&mut self, part: RawSeries) {
         if part.labels != self.labels {
             self.end_series();
-            self.labels = part.labels;
+            self.labels = part.labels.clone();
         }
-        let floats = part.timestamps.into_iter().zip(part.values).map(|(time_ms, value)| SampleTime { time_ms, is_stale: is_stale(value) });
-        let histograms = part.histograms.iter().map(|one| SampleTime { time_ms: one.timestamp_ms, is_stale: one.histogram.is_stale() });
-        self.samples.extend(floats.chain(histograms));
+        self.samples.extend(SampleTime::all_of(&part));
     }
 
     fn end_series(&mut self) {
         self.samples.sort_unstable();
-        if self.samples.last().is_some_and(|newest| !self.catalog.is_result(self.labels.metric_name(), newest.time_ms)) {
+        if self.samples.last().is_some_and(|newest| self.catalog.writer_of(self.labels.metric_name(), newest.time_ms).is_none()) {
             self.builder.add(TargetScope::of(&self.labels), &self.samples);
         }
         self.samples.clear();
