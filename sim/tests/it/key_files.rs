@@ -63,7 +63,11 @@ async fn assert_whole(cluster: &Cluster, tenants: &[Tenant]) {
         assert!(call(node, "GET", SILENCES, "").await.text.contains("narwhal"));
     }
     let first = cluster.nodes()[0];
-    cluster.eventually("the cluster is healthy", TIMEOUT, async || (status(first).await["verdict"] == "healthy").then_some(())).await;
+    // The power losses are reported for an hour.
+    let is_sound = |status: &Value| {
+        status["warnings"] == json!([]) && status["problems"].as_array().is_some_and(|all| all.iter().all(|one| one["duty"] == "uptime"))
+    };
+    cluster.eventually("the cluster has no other problem", TIMEOUT, async || Some(status(first).await).filter(is_sound)).await;
 }
 
 #[test]
