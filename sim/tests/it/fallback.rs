@@ -210,7 +210,9 @@ impl<'m, 'c> Outage<'m, 'c> {
         assert!(waits.contains("alerts: only alerts are evaluated, because a shard has no majority"), "{waits}");
         assert!(waits.contains("Silent: frozen during an outage, because samples of") && !waits.contains("Down:"), "{waits}");
         futures::future::join(self.dead[0].restart(), self.dead[1].restart()).await;
-        Monitored::beat(self.survivors[0], 52).await;
+        // The sender backs off.
+        self.survivors[0].cluster.sleep(Duration::from_secs(15)).await;
+        Monitored::beat(self.survivors[0], 49).await;
         self.monitored.check();
         assert_eq!(waiting(self.survivors[0]).await, "");
     }
@@ -251,6 +253,9 @@ fn restarts_that_lose_all_unwritten_scrapes_neither_page_nor_resolve() {
             (target, (target % TROUBLES.len(), Vec::from_iter(Some(start_ms + time.start..start_ms + time.end))))
         };
         let outage = Outage::begin(&monitored, |start_ms| (0..TARGETS).map(|target| trouble(start_ms, target)).collect()).await;
+        outage.last_for(80_000).await;
+        let added = "groups: [{name: g, interval: 5s, rules: [{alert: Added, expr: 'absent_over_time(beat[30s])'}]}]";
+        call(outage.survivors[0], "PUT", "/config/v1/rules/added", added).await.assert_status(202);
         for at_ms in [120_000, 220_000] {
             outage.last_for(at_ms).await;
             outage.lose_spools();

@@ -108,7 +108,7 @@ impl<'a> Gate<'a> {
                 is_alert: definition.kind == RuleKind::Alerting,
                 has_scopes: definition.kind == RuleKind::Alerting && keeps_target_labels(definition),
                 for_ms: definition.for_ms,
-                is_ahead: definition.kind == RuleKind::Alerting && self.recovery().fallback.lock().has_happened,
+                has_fallen_back: self.recovery().fallback.lock().has_happened,
                 reach_ms: starts.min().unwrap_or(0).saturating_neg(),
                 producers: producers.collect(),
                 ..RuleNeeds::default()

@@ -75,8 +75,8 @@ pub(super) struct RuleNeeds {
     /// Whether its results are alerts that have the `job` and `instance` of their series.
     pub(super) has_scopes: bool,
     pub(super) for_ms: i64,
-    /// Whether its alerts have seen samples in memory that may never be stored. The samples before such a gap are outdated for them.
-    pub(super) is_ahead: bool,
+    /// If so, alerts have seen samples in memory that may never be stored. The samples before such a gap are outdated for them.
+    pub(super) has_fallen_back: bool,
     pub(super) needs: Vec<Need>,
     /// How far its own selectors reach back from a slot.
     pub(super) reach_ms: i64,
@@ -112,7 +112,8 @@ impl RuleNeeds {
         let sees_no_results = slot_ms - self.reach_ms >= last.start_ms;
         let is_blind =
             |(need, coverage): (&Need, &Coverage)| need.is_blind(coverage, *last, slot_ms) && (need.producer.is_none() || sees_no_results);
-        self.is_ahead && is_unfilled() || self.coverages(scope).next().is_some() && self.coverages(scope).all(is_blind)
+        self.has_fallen_back && self.is_alert && is_unfilled()
+            || self.coverages(scope).next().is_some() && self.coverages(scope).all(is_blind)
     }
 
     /// Returns the end of an outage whose gap lies in a window of the slot, if the alerts that fired by then must not be resolved.
@@ -122,7 +123,7 @@ impl RuleNeeds {
     pub(super) fn keeps_fired_by_ms(&self, scope: TargetScope, outages: &[Outage], slot: Cursor) -> Option<Timestamp> {
         let Cursor { slot_ms, interval_ms, .. } = slot;
         let outage = outages.iter().rfind(|outage| outage.start_ms < slot_ms && !outage.is_refusal()).filter(|_| self.is_alert)?;
-        if self.is_ahead && slot_ms <= outage.end_ms {
+        if self.has_fallen_back && slot_ms <= outage.end_ms {
             return Some(outage.end_ms);
         }
         let kept_ms = outage.end_ms.saturating_add(self.for_ms).min(outage.end_ms.max(outage.start_ms + EXPIRY_MS));

@@ -95,8 +95,11 @@ impl RulePlan {
             // This aligns the slot with a new schedule, and bounds how far a scope can fall behind.
             cursor.next_ms = schedule.next(schedule.at(cursor.next_ms - 1), now_ms - WAIT_MS_MAX - REPLAY_MS_MAX, false).0.slot_ms;
             while cursor.next_ms <= now_ms {
-                let awaited = rule.needs.iter().find(|need| need.is_awaited(scope, cursor));
-                let target = rule.targets.iter().find(|need| need.is_awaited(TargetScope::ALL, cursor));
+                // A new leader cannot tell a rule that was added during a fallback from one that has gone on without a sample.
+                let may_be_new = rule.has_fallen_back && outages.last().is_some_and(|last| cursor.evaluated_ms <= last.end_ms);
+                let waiting = ScopeCursor { is_new: cursor.is_new || may_be_new, ..cursor };
+                let awaited = rule.needs.iter().find(|need| need.is_awaited(scope, waiting));
+                let target = rule.targets.iter().find(|need| need.is_awaited(TargetScope::ALL, waiting));
                 if let Some(need) = awaited.or(target) {
                     plan.is_empty = awaited.is_none();
                     plan.note_wait(cursor, || SlotWait::for_samples(need));
