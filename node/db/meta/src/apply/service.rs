@@ -230,7 +230,9 @@ fn swap_namespace(
         Some(data) => {
             // A revert is such an upload.
             let tags = workspace.service.versions.former_tags(&name, &Content::Inline(data.clone()));
-            workspace.service.rules.get_mut(&name).into_iter().for_each(|successor| successor.tags.extend(tags.clone()));
+            if let Some(successor) = workspace.service.rules.get_mut(&name) {
+                successor.tags = tags.clone().into_iter().chain(std::mem::take(&mut successor.tags)).collect();
+            }
             put_definition(workspace, Some(name), data, tags, expected.is_none(), now_ms)
         }
         None => remove_namespace(workspace, &name),
