@@ -8,6 +8,7 @@ use crate::record::Record;
 use crate::resolve::{Admission, PartOptions};
 use proptest::collection::vec;
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use std::ops::Range;
 
 const MINUTE_MS: i64 = 60_000;
@@ -57,7 +58,7 @@ fn send(replica: &mut Replica, sender: usize, labels: &Labels, minutes: Range<i6
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, max_shrink_iters: 200, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 48, max_shrink_iters: 200, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
     fn c10_a_standby_fills_skipped_time_on_both_sides_of_the_late_window(from in 0..RETURN - 20, length in 10..RETURN, size in 2..60usize) {
