@@ -68,6 +68,8 @@ impl Services {
         self.rules.alert_pool().count_replicas(Box::new(move |visit| counted.visit(&cluster, visit)));
         tasks.spawn("alert pool", rules::pool::run(rules()));
         self.rules.set_scrape_queues(Arc::<ScraperHandle>::downgrade(&self.scraper));
+        let replicas = control_groups::OpenReplicas { cluster: Arc::clone(&self.db.cluster), machines: machines.clone() };
+        tasks.spawn("alerts of a minority", rules::minority::run(rules(), Arc::new(replicas)));
         let owner = rules();
         let leaders = control_groups::Parts {
             cluster: Arc::clone(&self.db.cluster),

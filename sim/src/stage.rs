@@ -57,6 +57,8 @@ impl Stage {
             .min_message_latency(Duration::from_millis(1))
             .max_message_latency(plan.latency_max)
             .tcp_capacity(TCP_CAPACITY)
+            // A connection that is abandoned during a partition never frees its port.
+            .ephemeral_ports(10_000..=u16::MAX)
             .enable_random_order();
         Self { sim: builder.build(), plan, watch, steps: 0 }
     }

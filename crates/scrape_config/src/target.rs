@@ -5,7 +5,7 @@ mod alertmanager;
 #[cfg(test)]
 mod tests;
 
-pub use address::loopback_port;
+pub use address::{loopback_port, remote_host};
 pub use alertmanager::{Alertmanagers, alertmanagers};
 
 use crate::LabelSet;

@@ -155,6 +155,8 @@ pub enum CtlCommand {
     },
     /// Confirm that the clocks are right after a jump. Data that is past its retention at the new time is then deleted.
     ConfirmTime,
+    /// Have every node send a test alert to its emergency webhook, and resolve it. Fails unless all deliver it.
+    TestEmergencyWebhook,
     /// Move a replica of a shard to another node. Shard 0 is the meta group.
     Move {
         /// Shard ID. 0 is the meta group.

@@ -181,6 +181,7 @@ fn execute(args: &CtlArgs, recover_data: RecoverData) -> Result<String, CtlError
         CtlCommand::Dashboards(command) => return runtime.block_on(cost::dashboards::run(args, command)),
         CtlCommand::Alerts(command) => return runtime.block_on(alerts::run(args, command)),
         CtlCommand::Alertmanager(command) => return runtime.block_on(versions::reporting_removed(args, alertmanager::run(args, command))),
+        CtlCommand::TestEmergencyWebhook => return runtime.block_on(alertmanager::test_emergency_webhook(args)),
         CtlCommand::Grants(command) => return runtime.block_on(grants::run(args, command)),
         CtlCommand::Undo(command) => return runtime.block_on(undo::run(args, command)),
         CtlCommand::Versions(command) => return runtime.block_on(versions::run(args, command)),
@@ -331,6 +332,7 @@ fn request(command: &CtlCommand) -> (Method, String, Vec<(&'static str, String)>
         | CtlCommand::Debug { .. }
         | CtlCommand::Forward(_)
         | CtlCommand::Alertmanager(_)
+        | CtlCommand::TestEmergencyWebhook
         | CtlCommand::Recover { .. }
         | CtlCommand::Certs { .. }
         | CtlCommand::Limits { .. }

@@ -9,7 +9,7 @@ const OTHER_COMMANDS: &str = "Other commands";
 
 /// The commands of `ctl` by topic. A command that is not named here is listed under [`OTHER_COMMANDS`].
 const GROUPS: &[(&str, &str)] = &[
-    ("Queries and alerts", "query alerts silence rules alertmanager dashboards"),
+    ("Queries and alerts", "query alerts silence rules alertmanager test-emergency-webhook dashboards"),
     ("Ingestion", "targets ingest-rules otlp windows forward"),
     ("Workspaces", "workspace apply usage cost limits blocked-queries retention scale"),
     ("Cluster", "status nodes shards operator wait drain remove move leader confirm-time debug"),

@@ -1,8 +1,9 @@
 //! Notifications as they leave a cluster: their payloads, failing receivers, the emergency webhook, and the example of Docker Compose.
 
 use crate::support::peers::run_script;
-use crate::support::{FLOTILLA, Up, eventually_async, free_ports, http};
+use crate::support::{FLOTILLA, Up, ctl, ctl_command, ctl_text, eventually_async, free_ports, http};
 use axum::Router;
+use axum::http::StatusCode;
 use axum::routing::post;
 use rustix::process::{Signal, kill_process};
 use serde_json::Value;
@@ -24,6 +25,36 @@ fn the_files_of_the_compose_cluster_lead_to_a_mail() {
     let dir = tempfile::tempdir().unwrap();
     let up = Up::ready(1, &dir, &[]);
     run_script("compose.py", &up, &[("FLOTILLA", FLOTILLA)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_test_of_the_emergency_webhook_succeeds_only_if_every_node_delivers_it() {
+    let received: Arc<Mutex<Vec<String>>> = Arc::default();
+    let recorded = Arc::clone(&received);
+    let record = move |body: String| async move {
+        let body: Value = serde_json::from_str(&body).unwrap();
+        let texts = [&body["commonLabels"]["alertname"], &body["commonLabels"]["node"], &body["status"]].map(|text| text.as_str().unwrap());
+        let mut recorded = recorded.lock().unwrap();
+        recorded.push(texts.join(" "));
+        if recorded.len() > 6 && texts[1] == "node-2" { StatusCode::FORBIDDEN } else { StatusCode::OK }
+    };
+    let webhook = format!("--emergency.webhook-url={}/secret", http::serve(Router::new().route("/secret", post(record))).await);
+    let dir = tempfile::tempdir().unwrap();
+    let up = Up::ready(3, &dir, &[&webhook, "--self-metrics.alerts=false"]);
+    let url = &up.urls()[0];
+    let has_all = || ctl(url, &["nodes"]).ok()?.as_array()?.iter().filter(|node| node["state"] == "up").nth(2).map(drop);
+    eventually_async("the first node knows all others", || async { has_all() }).await;
+
+    let report = ctl_text(url, &["test-emergency-webhook"]).unwrap();
+    let mut lines: Vec<&str> = report.lines().collect();
+    lines.sort_unstable();
+    assert_eq!(lines, ["node-1: delivered", "node-2: delivered", "node-3: delivered"]);
+    let of_third: Vec<String> = received.lock().unwrap().iter().filter(|text| text.contains("node-3")).cloned().collect();
+    assert_eq!(of_third, ["FlotillaTest node-3 firing", "FlotillaTest node-3 resolved"]);
+
+    let failed = ctl_command(url, &["test-emergency-webhook"]).output().unwrap();
+    let text = String::from_utf8([failed.stdout, failed.stderr].concat()).unwrap();
+    assert!(!failed.status.success() && text.contains("node-2: failed") && text.contains("403") && !text.contains("secret"), "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

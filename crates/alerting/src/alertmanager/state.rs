@@ -3,12 +3,14 @@
 //! The state does not contain the configuration. The leader routes alerts and proposes the results.
 
 mod alerts;
+mod copy;
 mod external_labels;
 mod memory;
 mod notifications;
 mod silences;
 mod step_back;
 
+pub use copy::Notified;
 pub use memory::StateMemory;
 
 use super::Shared;

@@ -32,6 +32,13 @@ pub(super) fn url(scheme: &str, host: &str, path: &str, params: &BTreeMap<&str, 
     url
 }
 
+/// Returns the host of a URL that leads to another machine.
+#[must_use]
+pub fn remote_host(url: &str) -> Option<String> {
+    let host = Url::parse(url.split('?').next()?).ok()?.host_str()?.to_owned();
+    loopback_port(url).is_none().then_some(host)
+}
+
 /// Returns the port of a URL that leads to the machine which connects to it.
 #[must_use]
 pub fn loopback_port(url: &str) -> Option<u16> {

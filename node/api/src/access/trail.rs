@@ -236,7 +236,7 @@ fn is_kept(endpoint: Endpoint) -> bool {
             | E::Debug(_)
             | E::Cluster(C::ScaleWorkspace | C::CancelScale | C::RotateKey | C::RewrapKey)
             | E::Cluster(C::ConfirmTime | C::DrainNode | C::RemoveNode | C::MoveShard | C::LeadShard | C::CancelOperator)
-            | E::Cluster(C::TakeStopLease | C::WaitToStop)
+            | E::Cluster(C::TakeStopLease | C::WaitToStop | C::TestEmergencyWebhook)
             | E::Import(ImportEndpoint::Chunks | ImportEndpoint::Lines)
             | E::Prometheus(P::DeleteSeries | P::CleanTombstones | P::CancelQuery)
             | E::OtlpSettings

@@ -10,6 +10,7 @@ use crate::http::params::Params;
 use crate::http::respond;
 use crate::routes::ClusterEndpoint;
 use api_types::cluster::ConfirmedTime;
+use api_types::rules::Delivery;
 use axum::response::Response;
 use cluster::meta_client::propose;
 use cluster::stopping;
@@ -75,6 +76,10 @@ pub async fn answer(
             json!(show::workspace(&change::rewrap(node.storage(), path_text(path, "id"), arn).await.map_err(key_error)?))
         }
         ClusterEndpoint::ConfirmTime => confirm_time(node).await?,
+        ClusterEndpoint::TestEmergencyWebhook => {
+            let results = rules::emergency::test(node.rules()).await;
+            results.into_iter().map(|(name, error)| json!(Delivery::new(name, error))).collect()
+        }
         ClusterEndpoint::TakeStopLease => take_stop_lease(node).await?,
         ClusterEndpoint::WaitToStop => {
             node.cluster().note_waiting_to_stop();

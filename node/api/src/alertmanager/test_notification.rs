@@ -32,10 +32,8 @@ pub(super) async fn post(node: &ApiHandle, workspace: &str, params: &Params) -> 
         Err(error) => return Ok(refusal(&error)),
     };
     let describe = |TestResult { integration, error, warnings }: &TestResult| Delivery {
-        name: integration.clone(),
-        status: if error.is_none() { Delivery::DELIVERED } else { "failed" }.to_owned(),
-        error: error.clone(),
         warnings: warnings.iter().map(ToString::to_string).collect(),
+        ..Delivery::new(integration.clone(), error.clone())
     };
     let body = json!(ReceiverTest { receiver: receiver.to_owned(), integrations: results.iter().map(describe).collect() });
     let status = if results.iter().all(|result| result.error.is_none()) { StatusCode::OK } else { StatusCode::MULTI_STATUS };

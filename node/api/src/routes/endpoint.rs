@@ -107,6 +107,7 @@ pub enum ClusterEndpoint {
     RotateKey,
     RewrapKey,
     ConfirmTime,
+    TestEmergencyWebhook,
     TakeStopLease,
     WaitToStop,
     DrainNode,

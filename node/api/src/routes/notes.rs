@@ -44,6 +44,7 @@ impl Endpoint {
             Self::Cluster(C::DrainNode) => "Takes `cancel`.",
             Self::Cluster(C::TakeStopLease) => "Takes the lease to stop the responding node. 400 while another node holds it.",
             Self::Cluster(C::WaitToStop) => "Tells the other nodes for 20 s that the responding node waits to stop.",
+            Self::Cluster(C::TestEmergencyWebhook) => "Has every node send a test alert to its emergency webhook, and lists the results.",
             Self::Cluster(C::MoveShard) => "Takes `from` and `to`.",
             Self::Cluster(C::LeadShard) => "Takes `to`.",
             Self::Cluster(C::ScaleWorkspace) => "Takes `shards`.",

@@ -90,10 +90,10 @@ pub struct ReceiverTest {
     pub integrations: Vec<Delivery>,
 }
 
-/// The outcome of a test notification through one integration.
+/// The outcome of a test notification through one integration, or from one node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Delivery {
-    /// The integration.
+    /// The integration or the node.
     pub name: String,
     /// [`Delivery::DELIVERED`] or `failed`.
     pub status: String,
@@ -108,4 +108,10 @@ pub struct Delivery {
 impl Delivery {
     /// The status of a notification that was delivered.
     pub const DELIVERED: &str = "delivered";
+
+    /// Returns an outcome without warnings.
+    #[must_use]
+    pub fn new(name: String, error: Option<String>) -> Self {
+        Self { name, status: if error.is_some() { "failed" } else { Self::DELIVERED }.to_owned(), error, warnings: Vec::new() }
+    }
 }

@@ -99,12 +99,21 @@ pub(super) async fn run(args: &CtlArgs, command: &AlertmanagerArgs) -> Result<St
     Ok(if args.json { json!({ key: text }).to_string() } else { text.strip_suffix('\n').unwrap_or(&text).to_owned() })
 }
 
-/// Returns the report if every integration has delivered the notification. Otherwise prints it and fails.
 async fn test(caller: &Caller, workspace: &str, receiver: &str, labels: &[String], is_json: bool) -> Result<String, CtlError> {
     let mut query = super::alerts::parameters("labels", labels)?;
     query.push(("receiver", receiver.to_owned()));
     let body = super::alerts::call(caller, Method::POST, workspace, "receivers/test", &query).await?;
-    let results = decode::<ReceiverTest>(&body)?.integrations;
+    report(&body, &decode::<ReceiverTest>(&body)?.integrations, "integrations", is_json)
+}
+
+/// Runs `flotilla ctl test-emergency-webhook`.
+pub(super) async fn test_emergency_webhook(args: &CtlArgs) -> Result<String, CtlError> {
+    let body = Caller::new(args)?.ask_confirmed(Method::POST, "cluster/emergency-webhook/test", &[]).await?;
+    report(&body, &decode::<Vec<Delivery>>(&body)?, "nodes", args.json)
+}
+
+/// Returns the report of a test if all `senders` have delivered the notification. Otherwise prints it and fails.
+fn report(body: &serde_json::Value, results: &[Delivery], senders: &str, is_json: bool) -> Result<String, CtlError> {
     let line = |Delivery { name, status, error, warnings }: &Delivery| {
         let remarks =
             error.iter().map(|error| format!(": {error}")).chain(warnings.iter().map(|warning| format!("\n  warning: {warning}")));
@@ -116,7 +125,7 @@ async fn test(caller: &Caller, workspace: &str, receiver: &str, labels: &[String
         return Ok(report);
     }
     writeln!(std::io::stdout().lock(), "{report}")?;
-    Err(CtlError::Refused(format!("{failed} of {} integrations failed", results.len())))
+    Err(CtlError::Refused(format!("{failed} of {} {senders} failed", results.len())))
 }
 
 fn in_file(path: &Path, error: impl Display) -> CtlError {

@@ -26,6 +26,7 @@ pub(super) fn show(command: &CtlCommand, data: &Value) -> Result<String, CtlErro
         | CtlCommand::Query(_)
         | CtlCommand::Silence(_)
         | CtlCommand::Alertmanager(_)
+        | CtlCommand::TestEmergencyWebhook
         | CtlCommand::Backup(_)
         | CtlCommand::Cold(_)
         | CtlCommand::Debug { .. }

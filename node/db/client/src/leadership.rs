@@ -13,6 +13,7 @@ use std::fmt::Debug;
 use std::ops::Deref;
 use std::sync::Arc;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// A [`Leadership`] together with what its user keeps in memory while it lasts.
@@ -66,6 +67,14 @@ pub trait Term<S: State>: Debug + Send + Sync {
     fn confirm(&self) -> BoxFuture<'_, Result<(), CallError>>;
     /// Commits a command in this term, and returns its encoded outcome.
     fn propose<'a>(&'a self, workspace: &'a str, command: S::Command) -> BoxFuture<'a, Result<Bytes, CallError>>;
+}
+
+/// The replicas of control groups on this node, whoever leads them.
+pub trait LocalReplicas<S: State>: Debug + Send + Sync {
+    /// Passes what the replica of `group` has applied to `read`, if it is open. Entries wait until that returns.
+    fn read(&self, group: ShardId, read: &mut dyn FnMut(&GroupState<S>));
+    /// Whether that replica has applied, by `deadline`, everything that was committed before the call.
+    fn catch_up(&self, group: ShardId, deadline: Instant) -> BoxFuture<'_, bool>;
 }
 
 /// The workspaces that this node leads, for a service that replicates no state of its own.

@@ -99,7 +99,7 @@ pub trait Peers: Debug + Send + Sync {
     fn health(&self) -> HealthSnapshot;
     /// Completes when a request to a store is no longer worth waiting for. A hung node keeps its connections open.
     fn unresponsive(&self, store: StoreId) -> BoxFuture<'_, ()>;
-    /// The shards that cannot take writes. O(replicas).
+    /// The shards that cannot take writes, and the control groups that cannot commit. O(replicas).
     fn unwritable_shards(&self, meta: &MetaState) -> BTreeMap<u64, Unwritable>;
     /// Whether a leader of the group confirms a read barrier within `timeout` of being asked.
     fn has_leader(&self, group: ShardId, timeout: Duration) -> BoxFuture<'_, bool>;

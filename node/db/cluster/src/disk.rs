@@ -45,9 +45,12 @@ impl DiskState {
         Self { is_full: AtomicBool::new(false), free_bytes: AtomicU64::new(u64::MAX), lacks_inodes: AtomicBool::new(false), reserve_spent }
     }
 
-    /// Records a measurement. Returns whether it has changed [`Self::is_full`].
+    /// Records a measurement. Returns whether it has changed [`Self::is_full`], which it never does without a reserve.
     pub fn record(&self, free_bytes: u64, reserve_bytes: u64) -> bool {
         self.free_bytes.store(free_bytes, Ordering::Relaxed);
+        if reserve_bytes == 0 {
+            return false;
+        }
         self.reserve_spent.store(free_bytes < reserve_bytes / 2, Ordering::Relaxed);
         let is_full = free_bytes < reserve_bytes;
         is_full != self.is_full.swap(is_full, Ordering::Relaxed)

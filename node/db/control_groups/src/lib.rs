@@ -6,17 +6,19 @@
 //!
 //! | Module | Responsibility |
 //! |---|---|
-//! | `machine`, `checkpoints` | The replicas on this node |
+//! | `machine`, `checkpoints`, `local` | The replicas on this node |
 //! | `term`, `supervisor` | The leadership of a group for one term, and when that of a workspace begins and ends |
 //! | `client` | Requests to the leader of a workspace |
 
 mod checkpoints;
 mod client;
+mod local;
 mod machine;
 mod supervisor;
 mod term;
 
 pub use checkpoints::ControlReplicas;
 pub use client::{call, ensure_control_group, send};
+pub use local::OpenReplicas;
 pub use machine::Machines;
 pub use supervisor::{Parts, run_leaders};

@@ -98,5 +98,8 @@ pub const LEVEL_QUERY_ROUNDS: u32 = 13;
 /// A node answers requests for its recent scrapes. The level of that node counts, and not that of the cluster.
 pub const LEVEL_RECENT_SCRAPES: u32 = 13;
 
+/// A node may send the alerts of a control group that cannot commit, because any leader of that group can take over from it.
+pub const LEVEL_MINORITY_ALERTS: u32 = 13;
+
 /// No undo shortens a retention rule, a delete ends no other one's window, and versions outlast bursts and know of deletions.
 pub const LEVEL_SAFE_UNDO: u32 = 13;

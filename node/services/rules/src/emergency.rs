@@ -1,23 +1,29 @@
 //! Calls the operator's webhook when the meta group or a control group has no leader.
 //!
-//! Without a quorum no rule is evaluated and no notification is sent, so this path uses no replicated state. Nodes cannot agree on a
+//! This path uses no replicated state, so it also works on a node without a replica. Nodes cannot agree on a
 //! sender then: each one reports what it sees, and names itself in the alert.
 
 use crate::RulesHandle;
+use crate::group::test_webhook_of;
 use alerting::receivers::webhook_body;
 use alerting::template::notification::{Alert, Data, KeyValues, Status};
 use base::config::Config;
+use db_client::CallError;
 use futures::future::{BoxFuture, join_all};
 use meta::MetaState;
 use meta::state::{ShardRecord, WorkspaceRecord};
-use model::ShardId;
+use model::{ShardId, StoreId};
+use notify::SendError;
 use rule_definitions::settings::Settings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 const ALERT_NAME: &str = "FlotillaNoLeader";
+const TEST_NAME: &str = "FlotillaTest";
+/// Clients and proxies often wait for 30 s.
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(250);
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(10);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -41,11 +47,59 @@ pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
     })
 }
 
+/// Why a test has not reached the webhook.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TestError {
+    #[error("it has no --emergency.webhook-url")]
+    NoWebhook,
+    #[error("it is a trial or a paused clone, and sends no notifications")]
+    Paused,
+    #[error(transparent)]
+    Send(#[from] SendError),
+    #[error("the webhook has not answered within {} s", TEST_TIMEOUT.as_secs())]
+    Timeout,
+}
+
+/// Has every node send a test alert to its webhook. Returns the name of each node, with the reason if it has failed.
+pub fn test(node: &Arc<RulesHandle>) -> BoxFuture<'_, Vec<(String, Option<String>)>> {
+    Box::pin(async move {
+        let meta = node.metadata.view().get();
+        let test = async |store: u64, name: &str| {
+            let result = node.peers.while_heard(StoreId(store), test_webhook_of(node, StoreId(store), TEST_TIMEOUT + PROBE_TIMEOUT)).await;
+            let error = match result {
+                Some(Ok(error)) => error,
+                Some(Err(CallError::Malformed { .. })) => Some("it runs a version without this test".to_owned()),
+                Some(Err(_)) | None => Some("it does not respond".to_owned()),
+            };
+            (name.to_owned(), error)
+        };
+        join_all(meta.stores.iter().map(|(store, record)| test(*store, &record.report.name))).await
+    })
+}
+
+/// Sends a firing alert, and then resolves it, so that it leaves no open incident.
+pub(crate) async fn test_own(node: &RulesHandle) -> Result<(), TestError> {
+    let url = node.local.config().emergency.webhook_url.as_ref().ok_or(TestError::NoWebhook)?;
+    if node.local.is_paused() {
+        return Err(TestError::Paused);
+    }
+    let alert = BTreeMap::from([((), node.local.clock().now_ms())]);
+    let firing = Report { firing: alert.clone(), resolved: BTreeMap::new(), reason: "first notification" };
+    let resolved = Report { firing: BTreeMap::new(), resolved: alert, reason: "all alerts resolved" };
+    let summary = "A user has asked to test the emergency webhook. No action is needed.";
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    for report in [firing, resolved] {
+        let body = body(node, ("alertname", TEST_NAME), &report, |()| (pairs(&[("severity", "critical")]), pairs(&[("summary", summary)])));
+        timeout_at(deadline, node.notifier().post_json_for_operator(url.expose(), body)).await.map_err(|_| TestError::Timeout)??;
+    }
+    Ok(())
+}
+
 /// Returns a note for the status if a cluster of several nodes sends alerts, and this node has no webhook.
 #[must_use]
 pub fn missing_webhook_note(config: &Config, meta: &MetaState) -> Option<String> {
     let is_needed = config.emergency.webhook_url.is_none() && meta.stores.len() > 1 && meta.workspaces.values().any(sends_alerts);
-    let note = "this node has no --emergency.webhook-url: if the cluster loses its majority, alerts stop and nobody is notified";
+    let note = "this node has no --emergency.webhook-url: if the cluster loses its majority, nobody is notified of that";
     is_needed.then(|| note.to_owned())
 }
 
@@ -127,7 +181,7 @@ fn pairs(pairs: &[(&str, &str)]) -> KeyValues {
 fn describe(node: &RulesHandle, group: ShardId) -> (KeyValues, KeyValues) {
     let (name, summary) = match group {
         ShardId::META => ("meta".to_owned(), "The meta group has no leader. The cluster cannot change its configuration."),
-        _ => (format!("control-{}", group.0), "A control group has no leader. Its workspaces evaluate no rules and send no alerts."),
+        _ => (format!("control-{}", group.0), "A control group has no leader. Its workspaces get at most their alerts on scraped targets."),
     };
     let meta = node.metadata.view().get();
     let silent =

@@ -10,11 +10,13 @@
 //! | `room` | the leader | How far the alerts of a rule may grow |
 //! | `orphans` | the leader | The alerts of rules that have moved or were removed |
 //! | `outage` | the leader | Which alerts and recording rules wait for their samples after an outage |
+//! | `adoption` | the leader | Taking over the alerts of a node that has acted without the control group |
 //! | `executor`, `queries`, `writer`, `stale` | any node | The evaluation of one slot |
 //! | `restore` | any node | The alerts of a Prometheus that was replaced |
 //! | [`backfill`] | any node | The evaluation of past slots |
 //! | [`status`], `unfinished`, `external` | the leader | The health and alerts of rules; what is overdue; sending to external Alertmanagers |
 
+pub(crate) mod adoption;
 pub mod backfill;
 mod cache;
 mod commit;
@@ -41,6 +43,7 @@ pub(crate) use cache::Cache;
 pub use cache::run_cleanup;
 pub(crate) use executor::execute;
 pub use executor::{RuleResult, Task, TaskResult};
+pub(crate) use outage::monitor::FALLBACK_AFTER_MS;
 pub use outage::monitor::run_monitor;
 pub use outage::{BacklogTimes, Outage, SampleGap};
 pub(crate) use queries::samples_of;

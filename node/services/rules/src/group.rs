@@ -11,7 +11,11 @@ mod state;
 mod usage;
 
 pub use documents::read_documents;
+pub(crate) use leader::spawn;
 pub use leader::{Leader, start};
 pub use requests::{call_alertmanager, call_evaluator, execute_on, serve_remote};
-pub(crate) use requests::{notify_through, outages_seen_by, pool_report_of, post_alerts_through, probe_through, report_refusals};
+pub(crate) use requests::{
+    hand_over, has_copy_on, notify_through, outages_seen_by, pool_report_of, post_alerts_through, probe_through, report_refusals,
+    test_webhook_of,
+};
 pub use state::{Command, WorkspaceState};

@@ -40,6 +40,8 @@ pub struct RulesHandle {
     /// Decides whether rules may still read other workspaces.
     pub grants: Grants,
     leaders: Arc<Leaders<Leader>>,
+    /// The workspaces for which this node acts without their control group.
+    pub(crate) copies: Leaders<Leader>,
     notifier: Notifier,
     alert_pool: AlertPool,
     pub(crate) receiver_routes: ReceiverRoutes,
@@ -94,6 +96,7 @@ impl RulesHandle {
             definitions,
             grants: Grants::default(),
             leaders: Arc::default(),
+            copies: Leaders::default(),
             notifier: notifier(db(), db()),
             alert_pool,
             receiver_routes: ReceiverRoutes::default(),

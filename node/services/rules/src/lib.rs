@@ -5,6 +5,7 @@
 //! | [`group`] | The replicated state of a workspace, its leader, and the requests to it |
 //! | [`evaluator`] | Schedules and evaluates rule groups |
 //! | [`alertmanager`] | Takes alerts and silences, and dispatches notifications |
+//! | [`minority`] | Runs both on a copy of the state while a control group cannot commit |
 //! | [`pool`] | The memory for the alerts of all workspaces |
 //! | [`builtin`] | Installs the alert rules about the cluster itself, and evaluates them locally during an outage |
 //! | [`health`] | Which workspaces fail to evaluate rules or to notify |
@@ -22,6 +23,7 @@ mod handle;
 pub mod health;
 mod log;
 pub mod metrics;
+pub mod minority;
 pub mod pool;
 
 pub use handle::{ImportedHistory, RulesHandle};

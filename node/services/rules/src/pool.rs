@@ -130,7 +130,9 @@ fn current_ledger(node: &RulesHandle) -> MutexGuard<'_, Ledger> {
     if ledger.is_census_due() {
         let mut groups = BTreeMap::<u64, Usage>::new();
         pool.visit(&mut |group, state| *groups.entry(group.0).or_default() += Usage::of_workspace(state));
-        let compiled_bytes = node.leaders().list().iter().map(|leader| leader.alertmanager().compiled_bytes()).sum();
+        let copies = node.copies.list();
+        copies.iter().for_each(|copy| *groups.entry(copy.group().0).or_default() += copy.read(Usage::of_workspace));
+        let compiled_bytes = node.leaders().list().iter().chain(&copies).map(|leader| leader.alertmanager().compiled_bytes()).sum();
         ledger.set_census(groups, compiled_bytes);
         pool.charge.set(ledger.own_usage().total_bytes() as u64);
     }

@@ -55,6 +55,7 @@ fn warnings(node: &ApiHandle, meta: &MetaState) -> Vec<String> {
 pub(crate) fn notes(node: &ApiHandle, meta: &MetaState, seen: &Observations) -> Vec<String> {
     let mut notes = backup::health::notes(meta, seen.now_ms);
     notes.extend(rules::emergency::missing_webhook_note(node.cluster().config(), meta));
+    notes.extend(rules::minority::note(node.rules()));
     notes.extend(layout::notes(meta));
     notes.extend(forward::status::notes(meta));
     notes.extend(key_files::notes(meta));

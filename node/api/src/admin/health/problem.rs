@@ -196,11 +196,14 @@ impl Problem {
         let may_see = || self.workspaces.iter().all(|id| may_see_series(id));
         let series = self.series.clone().filter(|_| may_see());
         let detail = series.as_ref().map(describe).or_else(|| Some(format!("That is {:?}.", self.name.as_ref().filter(|_| may_see())?)));
+        let has_fallback = matches!(self.kind, Kind::NoQuorum | Kind::NoDiskSpace);
         let verb = |activity: &Activity| match activity {
             Activity::Query if self.is_partial => "query some past samples".to_owned(),
             Activity::EvaluateRules if self.kind == Kind::RulesWaiting => "get current results from the waiting groups".to_owned(),
             Activity::AddSeries if self.series.is_some() => "add such series".to_owned(),
             Activity::Forward => "forward all samples".to_owned(),
+            Activity::EvaluateRules if has_fallback => "evaluate all rules".to_owned(),
+            Activity::Notify if has_fallback => "get all notifications".to_owned(),
             Activity::Notify => "be notified".to_owned(),
             other => other.name().replace('_', " "),
         };

@@ -135,8 +135,8 @@ fn two_of_three_nodes_down_stop_everything_although_no_replica_has_noticed() {
     assert_eq!(
         texts(&assessment),
         [
-            "No majority of replicas is available for 2 shards. Users cannot write, query or evaluate rules in any workspace.",
-            "No majority of replicas is available for 1 control group. Users cannot evaluate rules or be notified in workspace system.",
+            "No majority of replicas is available for 2 shards. Users cannot write, query or evaluate all rules in any workspace.",
+            "No majority of replicas is available for 1 control group. Users cannot evaluate all rules or get all notifications in workspace system.",
             "No majority of replicas is available for the meta group. Users cannot change settings in any workspace.",
             "This node cannot reach nodes disk-2 and disk-3.",
         ]
@@ -145,7 +145,7 @@ fn two_of_three_nodes_down_stop_everything_although_no_replica_has_noticed() {
     assert_eq!(own["verdict"], "down");
     assert_eq!(
         sentences(&own["problems"]),
-        ["A majority of the replicas is unavailable. Users cannot write, query, change settings or evaluate rules in this workspace."]
+        ["A majority of the replicas is unavailable. Users cannot write, query, change settings or evaluate all rules in this workspace."]
     );
     assert!(!own.to_string().contains("disk-") && !own.to_string().contains("system"), "{own}");
 }
@@ -203,7 +203,7 @@ fn the_finding_of_one_node_degrades_and_that_of_all_nodes_stops_the_cluster() {
     assert_eq!(
         texts(&assess(&cluster(1), &reporting(&[1], &spent))),
         [
-            "Too few replicas have disk space for 2 shards. Users cannot write or evaluate rules in any workspace.",
+            "Too few replicas have disk space for 2 shards. Users cannot write or evaluate all rules in any workspace.",
             "The disk is full on node disk-1."
         ]
     );

@@ -126,7 +126,7 @@ impl HealthSnapshot {
         ReplicaAvailability { unreachable, impaired: self.faulty_nodes().into_keys().map(|store| store.0).collect(), stopped }
     }
 
-    /// Returns the shards that lack a majority, a leader, disk space or the cluster time. O(replicas).
+    /// Returns the shards and control groups that lack a majority, a leader, disk space or the cluster time. O(replicas).
     pub(crate) fn unwritable_shards(
         &self,
         meta: &MetaState,
@@ -140,14 +140,20 @@ impl HealthSnapshot {
             let stores = running.map(|replica| StoreId(replica.store)).filter(|store| self.is_present(*store));
             let appending = stores.clone().map(|store| findings.get(&store).unwrap_or(&sound)).filter(|health| !health.is_reserve_spent);
             let mut with_space = appending.clone().filter(|health| !health.is_disk_full);
-            if !is_majority(stores.count(), voters.clone().count()) {
+            let voters = voters.count();
+            let lacks_followers = !is_majority(appending.count(), voters);
+            // The leader of a control group goes on with a full disk.
+            let lacks_space = match record.is_control_group() {
+                true => lacks_followers && voters > 1,
+                false => lacks_followers || with_space.clone().next().is_none(),
+            };
+            if !is_majority(stores.count(), voters) {
                 Some(Unwritable::NoMajority)
-            } else if !is_majority(appending.count(), voters.count()) || with_space.clone().next().is_none() {
+            } else if lacks_space {
                 Some(Unwritable::NoDiskSpace)
             } else {
-                with_space
-                    .all(|health| health.lacks_time || health.leaderless_groups.contains(&record.shard))
-                    .then_some(Unwritable::NoLeader)
+                let is_leaderless = |health: &Health| health.lacks_time || health.leaderless_groups.contains(&record.shard);
+                (with_space.clone().next().is_some() && with_space.all(is_leaderless)).then_some(Unwritable::NoLeader)
             }
         };
         meta.shards.values().filter_map(|record| Some((record.shard, cause(record)?))).collect()

@@ -7,6 +7,7 @@ use super::{Command, Loaded, Outcome, State, definition, recorder};
 use crate::RulesHandle;
 use crate::evaluator::StalledAlerts;
 use crate::group::Leader;
+use crate::minority::handover::await_copy;
 use alerting::alertmanager::alert::Fingerprint;
 use alerting::alertmanager::coalesce::{late_extensions, prolongation};
 use alerting::alertmanager::dispatch::{Delivery, Dispatcher, Plan};
@@ -66,7 +67,9 @@ pub(crate) async fn run(node: Arc<RulesHandle>, leader: Arc<Leader>) {
             else => return,
         }
     }
-    let _ = timeout(META_TIMEOUT, node.metadata.newest()).await;
+    if leader.copy().is_none() {
+        let _ = timeout(META_TIMEOUT, node.metadata.newest()).await;
+    }
     let mut this = loop {
         match Loop::start(&node, &leader, &inherited).await {
             Ok(this) => break this,
@@ -117,6 +120,7 @@ async fn prolong(leader: &Leader, state: &State, now_ms: model::Timestamp, loade
 
 impl Loop {
     async fn start(node: &Arc<RulesHandle>, leader: &Arc<Leader>, inherited: &State) -> Result<Self, CallError> {
+        await_copy(node, leader, leader.read(|state| state.evaluator.oldest_pending_ms())).await?;
         let (loaded, now_ms) = (definition::current(node, leader).await?, leader.now()?);
         prolong(leader, inherited, now_ms, &loaded).await?;
         let (finish, finished) = mpsc::channel(FINISHED_MAX);
@@ -157,6 +161,7 @@ impl Loop {
         if now_ms - self.stepped_ms > STEP_GAP_MS_MAX {
             // Clients could not repeat their alerts meanwhile, so they get the same time as from a new leader.
             prolong(&self.leader, &self.leader.read(|state| state.alertmanager.clone()), now_ms, &loaded).await?;
+            await_copy(&self.node, &self.leader, self.leader.read(|state| state.evaluator.oldest_pending_ms())).await?;
             self.stepped_ms = self.leader.now()?;
             return Ok(Duration::ZERO);
         }

@@ -2,7 +2,7 @@
 //!
 //! The results go to whichever node leads, so an attempt that outlasts a transfer of the leadership is not repeated.
 
-use super::Request;
+use super::{Command, Request};
 use crate::RulesHandle;
 use crate::group::{Leader, call_alertmanager};
 use alerting::alertmanager::limits::batches;
@@ -51,6 +51,11 @@ async fn run(node: Arc<RulesHandle>, leader: Arc<Leader>, mut queue: mpsc::Recei
 
 /// Each call looks for a leader for several seconds. One call is made after the leadership has ended.
 async fn commit(node: &Arc<RulesHandle>, leader: &Leader, attempts: Vec<Attempt>) {
+    if leader.copy().is_some() {
+        // A copy applies every command.
+        let _ = leader.propose_alertmanager(Command::Record(attempts)).await;
+        return;
+    }
     loop {
         let is_last = leader.ended().is_cancelled();
         match call_alertmanager(node, leader.workspace(), Request::Record(attempts.clone())).await {

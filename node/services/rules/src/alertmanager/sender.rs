@@ -145,7 +145,12 @@ impl Sender {
         self.spawn(delivery, true);
     }
 
-    fn spawn(self: &Arc<Self>, delivery: Delivery, is_resumed: bool) {
+    fn spawn(self: &Arc<Self>, mut delivery: Delivery, is_resumed: bool) {
+        if let Some(copy) = self.leader.copy() {
+            for alert in delivery.alerts.iter_mut().map(|(_, stored)| &mut stored.make_mut().alert) {
+                alert.annotations = copy.annotate(&alert.annotations);
+            }
+        }
         let (this, delivery) = (Arc::clone(self), Arc::new(delivery));
         self.leader.spawn(self.node.local.tasks(), "notification", async move {
             if is_resumed {
@@ -338,7 +343,7 @@ impl Sender {
         }
         loop {
             let began = Instant::now();
-            if self.leader.confirm().await.is_ok() {
+            if self.leader.may_notify() && self.leader.confirm().await.is_ok() {
                 *confirmed = Some(began);
                 return;
             }

@@ -17,6 +17,7 @@ use super::state::{Commit, Cursor, Edit, GroupId, GroupState};
 use super::status::Progress;
 use crate::group::Leader;
 use crate::log::{Level, Log};
+use crate::minority::handover::await_copy;
 use crate::{RulesHandle, metrics};
 use db_client::CallError;
 use db_client::Placement;
@@ -36,6 +37,8 @@ const BACKOFF: Backoff = Backoff::doubling(Duration::from_millis(100), Duration:
 const SLEEP_MAX: Duration = Duration::from_secs(10);
 /// After so many evaluations in a row that took longer than the interval, a group counts as unable to catch up.
 const OVERRUNS_MAX: u32 = 3;
+/// A failover or an impaired node delays a slot by at most this much.
+pub(super) const FAILOVER_MS_MAX: i64 = 15_000;
 /// A longer link to an expression is left out, because every alert carries it.
 pub(super) const GENERATOR_URL_BYTES_MAX: usize = 8 << 10;
 
@@ -157,6 +160,7 @@ impl Driver {
 
     /// Evaluates the next slot if it is due. Otherwise waits for it, or for another order.
     async fn advance(&mut self, revision: u64, assignment: &Assignment) -> Result<(), CallError> {
+        await_copy(&self.node, &self.leader, self.read(GroupState::pending_ms)).await?;
         self.drop_superseded_state(revision, assignment).await?;
         self.align(revision, assignment).await?;
         let observed = monitor::outages(&self.node, self.leader.workspace());
@@ -226,7 +230,7 @@ impl Driver {
             running.progress = after;
         }
         if has_omitted {
-            metrics::set_omitted_alerts(self.leader.workspace(), self.leader.evaluator().omitted_alerts());
+            self.leader.set_gauge(metrics::set_omitted_alerts, self.leader.evaluator().omitted_alerts());
         }
     }
 }

@@ -28,7 +28,7 @@ mod survey;
 mod surveys;
 
 pub use backlog::BacklogTimes;
-pub(super) use cursors::{Pass, RuleCursors, RuleTurn};
+pub(super) use cursors::{Pass, RuleCursors, RuleTurn, ScopeTurn};
 pub(super) use fallback::{FallbackReader, Shortage};
 pub(super) use gate::{FallbackInputs, Gate, RuleRole, keeps_target_labels};
 pub(super) use monitor::Stoppage;
@@ -119,6 +119,19 @@ pub(crate) struct Recovery {
 }
 
 impl Recovery {
+    /// Notes that a copy has evaluated the slots of an outage up to now. The samples that it has read may never be stored.
+    pub(super) fn note_copy(&self, now_ms: Timestamp) {
+        let mut memory = self.fallback.lock();
+        if memory.copy_ms.is_none() {
+            (memory.has_happened, memory.lost_ms, memory.copy_ms) = (true, Some(now_ms), Some(now_ms));
+        }
+    }
+
+    /// Returns until when a copy has supplied the external Alertmanagers, if one has.
+    pub(super) fn copy_ms(&self) -> Option<Timestamp> {
+        self.fallback.lock().copy_ms
+    }
+
     pub(super) fn publish(&self, group: &GroupId, next_ms: BTreeMap<u64, Timestamp>) {
         let mut groups = self.next_slots.lock();
         let has_changed = groups.get(group).map_or(!next_ms.is_empty(), |known| *known != next_ms);

@@ -110,19 +110,19 @@ pub(super) struct Assignment {
 }
 
 /// Publishes the number of rules for as long as this node leads the workspace.
-struct RuleCount<'a>(&'a str);
+struct RuleCount<'a>(&'a Leader);
 
 impl Drop for RuleCount<'_> {
     fn drop(&mut self) {
-        metrics::set_rules(self.0, 0);
-        metrics::set_waiting_rules(self.0, 0);
-        metrics::set_omitted_alerts(self.0, 0);
+        self.0.set_gauge(metrics::set_rules, 0);
+        self.0.set_gauge(metrics::set_waiting_rules, 0);
+        self.0.set_gauge(metrics::set_omitted_alerts, 0);
     }
 }
 
 /// Runs for as long as this node leads the workspace, and is dropped afterwards.
 pub(crate) async fn run(node: Arc<RulesHandle>, leader: Arc<Leader>) {
-    let count = RuleCount(leader.workspace());
+    let count = RuleCount(&leader);
     // With older definitions than its predecessor had, this leader would take new groups for removed ones.
     let revision_min = leader.read(|state| state.evaluator.revision);
     let (mut changes, mut followed, mut orphans) = (node.metadata.view().watch(), None, Orphans::default());
@@ -143,7 +143,7 @@ pub(crate) async fn run(node: Arc<RulesHandle>, leader: Arc<Leader>) {
                     tokio::time::sleep(PAUSE).await;
                     continue;
                 };
-                metrics::set_rules(count.0, assignments.values().map(|assignment| assignment.group.compiled.len()).sum());
+                count.0.set_gauge(metrics::set_rules, assignments.values().map(|assignment| assignment.group.compiled.len()).sum());
                 orphans.define(meta.revision, assignments.iter().map(|(id, assignment)| (id, &assignment.group)));
                 distribute(&node, &leader, meta.revision, assignments);
                 followed = current;

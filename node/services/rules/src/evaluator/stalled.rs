@@ -11,11 +11,15 @@ use alerting::rules::AlertState;
 use model::Timestamp;
 use std::collections::BTreeSet;
 
-/// The alerts of the rules that have stalled, and of the others. Both are empty if none has.
+/// The alerts of the rules that have stalled, and of the others. Both are empty if none has, except for a copy.
 #[derive(Debug, Default)]
 pub(crate) struct StalledAlerts {
     stalled: Vec<SharedAlerts>,
     current: Vec<SharedAlerts>,
+    /// Set for a copy, which gets no posts either.
+    is_copy: bool,
+    /// An alert of a copy that was last evaluated before this time has been frozen for too long.
+    outdated_ms: Option<Timestamp>,
 }
 
 /// A rule that has alerts.
@@ -65,15 +69,21 @@ impl StalledAlerts {
                     .push(alerts);
             }
         }
-        if found.stalled.is_empty() { Self::default() } else { found }
+        match leader.copy() {
+            Some(copy) => Self { is_copy: true, outdated_ms: copy.outdated_ms(now_ms), ..found },
+            None if found.stalled.is_empty() => Self::default(),
+            None => found,
+        }
     }
 
     /// Returns the alerts that only stalled rules fire, as `alertmanager` knows them. O(alerts).
     pub(crate) fn unconfirmed(&self, alertmanager: &alertmanager::State) -> BTreeSet<Fingerprint> {
         let firing = |rules: &[SharedAlerts]| -> BTreeSet<Fingerprint> {
             let alerts = rules.iter().flat_map(|rule| rule.0.alerts()).filter(|alert| alert.state() == AlertState::Firing);
+            let alerts = alerts.filter(|alert| alert.lifecycle.changed_ms >= self.outdated_ms);
             alerts.map(|alert| Fingerprint::of(&alertmanager.labels_of_rule_alert(LabelSet::from(&alert.labels)).without_empty())).collect()
         };
-        &firing(&self.stalled) - &firing(&self.current)
+        let candidates = if self.is_copy { alertmanager.alerts().keys().copied().collect() } else { firing(&self.stalled) };
+        &candidates - &firing(&self.current)
     }
 }

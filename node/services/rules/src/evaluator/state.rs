@@ -267,9 +267,8 @@ impl State {
     }
 
     /// Returns the oldest slot that a rule has yet to evaluate.
-    pub(super) fn oldest_pending_ms(&self) -> Option<Timestamp> {
-        let evaluated_ms = |group: &GroupState| group.waiting.values().copied().fold(group.cursor.slot_ms, Timestamp::min);
-        self.groups.values().flat_map(BTreeMap::values).map(|group| evaluated_ms(group).saturating_add(group.cursor.interval_ms)).min()
+    pub(crate) fn oldest_pending_ms(&self) -> Option<Timestamp> {
+        self.groups.values().flat_map(BTreeMap::values).map(GroupState::pending_ms).min()
     }
 
     /// Returns the time before which no further outage is looked for, or `None` without groups.
@@ -342,6 +341,11 @@ impl State {
 }
 
 impl GroupState {
+    /// Returns the oldest slot that one of its rules has yet to evaluate.
+    pub(super) fn pending_ms(&self) -> Timestamp {
+        self.waiting.values().copied().fold(self.cursor.slot_ms, Timestamp::min).saturating_add(self.cursor.interval_ms)
+    }
+
     fn edit(&mut self, edit: Edit, bytes: &mut usize, publication: &mut Publication) {
         match edit {
             Edit::ClearOutputs => self.outputs.clear(),

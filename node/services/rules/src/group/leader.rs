@@ -2,11 +2,14 @@
 
 use super::WorkspaceState;
 use super::state::Command;
+use crate::minority::StateCopy;
+use crate::minority::handover::Settlement;
 use crate::{RulesHandle, alertmanager, evaluator};
 use db_client::CallError;
 use db_client::leadership::Leadership;
 use std::ops::Deref;
 use std::sync::Arc;
+use tokio_util::sync::CancellationToken;
 
 /// The leadership of one workspace, and what the rule evaluator and Alertmanager keep in memory while it lasts.
 #[derive(Debug)]
@@ -14,9 +17,35 @@ pub struct Leader {
     leadership: Leadership<WorkspaceState>,
     evaluator: evaluator::Volatile,
     alertmanager: alertmanager::Volatile,
+    /// Set if it acts without the control group.
+    copy: Option<Arc<StateCopy>>,
+    pub(crate) settlement: Settlement,
 }
 
 impl Leader {
+    /// Leads a copy of the state, until `ended` is cancelled.
+    pub(crate) fn of_copy(copy: Arc<StateCopy>, ended: CancellationToken) -> Self {
+        let leadership = Leadership::new(copy.origin.workspace.clone(), Arc::<StateCopy>::clone(&copy), ended);
+        Self { copy: Some(copy), ..leadership.into() }
+    }
+
+    /// The copy that takes its commands, if the control group does not.
+    pub(crate) fn copy(&self) -> Option<&StateCopy> {
+        self.copy.as_deref()
+    }
+
+    /// False for a copy whose group has a leader again.
+    pub(crate) fn may_notify(&self) -> bool {
+        !self.copy().is_some_and(StateCopy::is_silent)
+    }
+
+    /// Sets a gauge of the workspace. A copy leaves those to the leader of the group, which can be on the same node.
+    pub(crate) fn set_gauge<T>(&self, set: fn(&str, T), value: T) {
+        if self.copy.is_none() {
+            set(self.workspace(), value);
+        }
+    }
+
     /// What the rule evaluator keeps in memory during this term.
     #[must_use]
     pub fn evaluator(&self) -> &evaluator::Volatile {
@@ -52,7 +81,8 @@ impl db_client::leadership::Leader for Leader {
 
 impl From<Leadership<WorkspaceState>> for Leader {
     fn from(leadership: Leadership<WorkspaceState>) -> Self {
-        Self { leadership, evaluator: evaluator::Volatile::default(), alertmanager: alertmanager::Volatile::default() }
+        let (evaluator, alertmanager, settlement) = Default::default();
+        Self { leadership, evaluator, alertmanager, copy: None, settlement }
     }
 }
 
@@ -71,7 +101,8 @@ pub fn start(node: &Arc<RulesHandle>, leader: &Arc<Leader>) {
     spawn(node, "alertmanager", leader, alertmanager::run(Arc::clone(node), Arc::clone(leader)));
 }
 
-fn spawn(node: &RulesHandle, name: &'static str, leader: &Leader, work: impl Future<Output = ()> + Send + 'static) {
+/// Runs `work` until the leadership ends.
+pub(crate) fn spawn(node: &RulesHandle, name: &'static str, leader: &Leader, work: impl Future<Output = ()> + Send + 'static) {
     let ended = leader.ended().clone();
     leader.spawn(node.local.tasks(), name, async move {
         ended.run_until_cancelled(work).await;

@@ -4,8 +4,9 @@ use super::usage::{self, UsageRequest};
 use crate::alertmanager::relay;
 use crate::evaluator::external;
 use crate::evaluator::outage::refusals::RefusalSpan;
+use crate::minority::handover::{self, Handover};
 use crate::pool::{self, NodeReport};
-use crate::{RulesHandle, alertmanager, evaluator};
+use crate::{RulesHandle, alertmanager, emergency, evaluator};
 use bytes::Bytes;
 use db_client::state::{decode, encode};
 use db_client::{CallError, Envelope, Serve, Service};
@@ -33,6 +34,9 @@ pub(super) enum Message {
     ExternalAlerts(external::Batch),
     Refusals(RefusalSpan),
     PoolReport,
+    HasCopy,
+    Handover(Handover),
+    TestEmergencyWebhook,
 }
 
 /// Sends a request to the rule evaluator of a workspace. The request is repeated while its outcome is unknown.
@@ -95,6 +99,30 @@ pub(crate) fn report_refusals<'a>(
     span: RefusalSpan,
 ) -> BoxFuture<'a, Result<(), CallError>> {
     Box::pin(async move { call(node, workspace, &Message::Refusals(span)).await })
+}
+
+/// Asks `store` whether it acts for a workspace without its control group.
+pub(crate) fn has_copy_on<'a>(
+    node: &'a Arc<RulesHandle>,
+    store: StoreId,
+    workspace: &'a str,
+    timeout: Duration,
+) -> BoxFuture<'a, Result<bool, CallError>> {
+    Box::pin(async move { send(node, store, workspace, &Message::HasCopy, timeout).await })
+}
+
+/// Gives the leader of a workspace the alerts of a copy. Returns whether its rules have caught up.
+pub(crate) fn hand_over<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str, handover: Handover) -> BoxFuture<'a, Result<bool, CallError>> {
+    Box::pin(async move { call(node, workspace, &Message::Handover(handover)).await })
+}
+
+/// Has `store` call its emergency webhook, and returns why that has failed, if it has.
+pub(crate) fn test_webhook_of(
+    node: &Arc<RulesHandle>,
+    store: StoreId,
+    timeout: Duration,
+) -> BoxFuture<'_, Result<Option<String>, CallError>> {
+    Box::pin(async move { send(node, store, "", &Message::TestEmergencyWebhook, timeout).await })
 }
 
 /// Asks another node about its memory for alerts.
@@ -201,6 +229,9 @@ async fn serve(node: &Arc<RulesHandle>, workspace: &str, payload: &[u8]) -> Resu
             reply(())
         }
         Message::PoolReport => reply(pool::report(node)),
+        Message::HasCopy => reply(node.copies.get(workspace).is_some()),
+        Message::Handover(round) => reply(Box::pin(handover::serve(node, &*leader()?, round)).await?),
+        Message::TestEmergencyWebhook => reply(Box::pin(emergency::test_own(node)).await.err().map(|error| error.to_string())),
         Message::Task(task) => reply(evaluator::execute(node, workspace, task).await),
     }
 }

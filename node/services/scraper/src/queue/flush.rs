@@ -7,7 +7,8 @@ use db_client::scrape::{RecentScrapes, ScrapeQueues};
 use futures::future::{BoxFuture, join, join_all};
 use model::StoreId;
 use model::planted::{self, Bug};
-use std::collections::BTreeSet;
+use scrape_config::target::remote_host;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -39,6 +40,15 @@ impl ScrapeQueues for ScraperHandle {
         // A target is not gone just because its discovery has not answered.
         let is_complete = self.leaders.get(workspace).is_some_and(|findings| findings.is_complete);
         if is_complete { self.known_targets.gone(self, workspace) } else { BTreeSet::new() }
+    }
+
+    fn remote_hosts<'a>(&'a self, workspace: &'a str) -> BoxFuture<'a, BTreeMap<u64, Arc<str>>> {
+        let list = self.lists.get(workspace);
+        let find = move || {
+            let entries = list.iter().flat_map(|list| list.pools.values()).flat_map(|pool| pool.entries());
+            entries.filter_map(|entry| Some((entry.scope_key(), remote_host(&entry.target.url)?.into()))).collect()
+        };
+        Box::pin(async move { base::task::blocking(find).await.unwrap_or_default() })
     }
 
     fn recent<'a>(&'a self, workspace: &'a str, read: &'a RecentRead) -> BoxFuture<'a, Result<RecentScrapes, LeftOut>> {

@@ -76,8 +76,25 @@ type RecentReply = Result<String, LeftOut>;
 
 /// Copies batches that are about to be spooled, if rules could read them.
 pub(super) async fn keep(node: &Arc<ScraperHandle>, id: &str, batches: &[Waiting<Write>]) {
-    let Some(workspace) = node.metadata.view().workspace(id).filter(|workspace| !workspace.record.service.rules.is_empty()) else { return };
-    let (buffer, batches, now_ms) = (Arc::clone(&node.recent), unwritten(&workspace, batches.iter()), node.metadata.time().latest());
+    if let Some(workspace) = node.metadata.view().workspace(id) {
+        let batches = unwritten(&workspace, batches.iter());
+        add(node, workspace, batches).await;
+    }
+}
+
+/// Keeps a failed scrape that is never written, because no majority has confirmed that this node was in contact.
+pub(crate) async fn keep_unconfirmed(node: &Arc<ScraperHandle>, workspace: Arc<Workspace>, target: u64, batch: Box<dyn ScrapeBatch>) {
+    let mut batches =
+        unwritten(&workspace, node.queue.backlog.lock().waiting(&workspace.record.id).filter(|earlier| earlier.target == target));
+    batches.push(Unwritten { batch: batch.into(), is_buffered: Arc::default() });
+    add(node, workspace, batches).await;
+}
+
+async fn add(node: &Arc<ScraperHandle>, workspace: Arc<Workspace>, batches: Vec<Unwritten>) {
+    if workspace.record.service.rules.is_empty() {
+        return;
+    }
+    let (buffer, now_ms) = (Arc::clone(&node.recent), node.metadata.time().latest());
     let _ = blocking(move || buffer.add(&workspace, batches, now_ms)).await;
     if !node.recent.has_upkeep.swap(true, Ordering::Relaxed) {
         node.local.tasks().spawn("recent scrapes", run_upkeep(Arc::clone(node)));

@@ -107,8 +107,7 @@ impl QueueWriter {
     async fn spool_round(&mut self) -> bool {
         let round = self.node.queue.backlog.lock().take_all(&self.workspace);
         let bytes = round.iter().map(|waiting| waiting.bytes).sum();
-        // What a node sees while it is cut off says nothing about its targets.
-        if !turn::is_cut_off(&self.node) && !self.is_closing() {
+        if !self.is_closing() {
             recent::keep(&self.node, &self.workspace, &round).await;
         }
         spool::append(&self.node, &self.workspace, round).await;

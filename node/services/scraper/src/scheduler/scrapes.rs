@@ -96,7 +96,7 @@ struct Tracked {
     series: Box<dyn TargetWriter>,
 }
 
-/// A request whose result counts.
+/// A request that has a result.
 struct Fetched<'a> {
     member: &'a Member,
     rules: Arc<dyn CompiledJob>,
@@ -105,6 +105,8 @@ struct Fetched<'a> {
     result: Result<Body, String>,
     /// The limit that its body has exceeded.
     exceeded_bytes: Option<usize>,
+    /// False for a failure while this node is cut off. Only the alerts of a minority see it.
+    is_confirmed: bool,
 }
 
 /// The result of a request, and the monotonic time at which it ended.
@@ -204,7 +206,7 @@ impl Scraped {
         let requests = join_all(due.iter().map(|member| self.request(node, member, slots, slot_ms, turn.clone())));
         drop(turn);
         let (mut tracked, fetched) = tokio::join!(biased; self.series.lock(), requests);
-        let fetched: Vec<Fetched<'_>> = fetched.into_iter().flatten().collect();
+        let (fetched, unconfirmed): (Vec<Fetched<'_>>, Vec<_>) = fetched.into_iter().flatten().partition(|fetched| fetched.is_confirmed);
         let missed = due.len() - fetched.len();
         if missed == 0 {
             let bytes =
@@ -216,6 +218,13 @@ impl Scraped {
         else {
             return;
         };
+        for Fetched { member, rules, duration, .. } in unconfirmed {
+            // The series of the target must not learn of it, or their stale markers would never be written.
+            let mut series = rules.start_target(&member.entry.target.labels);
+            let attempt = Attempt { slot_ms, duration, timeout: timeout(member), body: None, is_too_large: false };
+            let batch = series.record(&workspace, attempt, false).await.batch;
+            queue::recent::keep_unconfirmed(node, Arc::clone(&workspace), self.hash, batch).await;
+        }
         let is_gone = |tracked: &Tracked| members.iter().all(|member| member.id != tracked.member);
         let mut of_failures = Vec::new();
         for fetched in fetched {
@@ -257,6 +266,7 @@ impl Scraped {
                 duration: Duration::ZERO,
                 result: Err(error.to_string()),
                 exceeded_bytes: None,
+                is_confirmed: true,
             });
         }
         let start = node.local.clock().monotonic();
@@ -270,15 +280,22 @@ impl Scraped {
         };
         let overrun = Some(duration.saturating_sub(timeout(member))).filter(|overrun| *overrun > OVERRUN_MAX);
         let is_busy = matches!(result, Err(FetchError::Busy));
+        let mut is_confirmed = true;
         let is_doubtful = match &result {
             Err(_) if exceeded_bytes.is_none() => {
+                let lost = lost_time(node, &contact, end).await;
+                is_confirmed = lost.is_some();
                 // A target that had most of the time to itself is to blame.
-                let lost = lost_time(node, &contact, end).await?.max(overrun.unwrap_or_default());
+                let lost = lost.max(overrun).unwrap_or_default();
                 is_busy || 2 * lost > duration.min(timeout(member))
             }
             _ => overrun.is_some(),
         };
-        if is_doubtful {
+        if !is_confirmed {
+            if is_doubtful || !node.scheduler.contact.borrow().is_cut_off() {
+                return None;
+            }
+        } else if is_doubtful {
             // One interruption costs a target its slot. If another one follows before any result, a real fault must not stay hidden.
             let withheld_at = *self.withheld_at.lock().entry(member.id).or_insert_with(|| node.local.clock().monotonic());
             if start <= withheld_at + if is_busy { BUSY_MAX } else { Duration::ZERO } {
@@ -287,7 +304,7 @@ impl Scraped {
         } else {
             self.withheld_at.lock().remove(&member.id);
         }
-        Some(Fetched { member, rules, time_ms, duration, result: result.map_err(|error| error.to_string()), exceeded_bytes })
+        Some(Fetched { member, rules, time_ms, duration, result: result.map_err(|error| error.to_string()), exceeded_bytes, is_confirmed })
     }
 
     /// Makes the request. Returns `None`, and gives the target away, if only another node connects to it.
@@ -317,7 +334,7 @@ impl Scraped {
         fetched: Fetched<'_>,
         slot_ms: i64,
     ) -> (Box<dyn ScrapeBatch>, bool) {
-        let Fetched { member, rules, time_ms, duration, result, exceeded_bytes } = fetched;
+        let Fetched { member, rules, time_ms, duration, result, exceeded_bytes, .. } = fetched;
         let is_too_large = exceeded_bytes.is_some();
         tracked.member = member.id;
         if std::mem::replace(&mut tracked.spec, member.rules_key()) != member.rules_key() {

@@ -89,6 +89,8 @@ const OTHERS: &[&[&str]] = &[
         "cost plans",
         "group recovery",
     ],
+    // It stands in for a control group that cannot commit, which the status reports.
+    &["alerts of a minority", "handover of alerts"],
     // It improves a state that is already correct.
     &["hibernation", "leadership", "shard maps"],
 ];

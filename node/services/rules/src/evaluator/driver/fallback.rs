@@ -30,6 +30,15 @@ const REPLAYED_MS_MAX: i64 = 75 * 60_000;
 /// How often an alert whose time counts is marked as evaluated.
 const MARK_INTERVAL_MS: i64 = 60_000;
 
+/// Which unchanged alerts are marked as evaluated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Marking {
+    /// Those whose time counts, once in [`MARK_INTERVAL_MS`].
+    Timed,
+    /// All active ones in each slot. That costs a copy no log entry, and shows for how long an alert has been frozen.
+    All,
+}
+
 impl Driver {
     /// Evaluates the next slot if it is due. Otherwise waits for a moment.
     pub(super) async fn fall_back(&mut self, gate: &Gate<'_>, stoppage: Stoppage) -> Result<(), CallError> {
@@ -60,7 +69,8 @@ impl Driver {
         let mut evaluated = fallback::evaluate(gate.node, group, &task, &inputs).await.map_err(CallError::unavailable)?;
         let waits = self.frozen_rules(gate, &inputs.roles, &evaluated, slot);
         for (rule, evaluated) in group.compiled.iter().zip(&mut evaluated) {
-            task.alerts.get(&rule.key).into_iter().for_each(|alerts| protect_from_replay(&alerts.0, evaluated, slot.slot_ms));
+            let marking = if self.leader.copy().is_some() { Marking::All } else { Marking::Timed };
+            task.alerts.get(&rule.key).into_iter().for_each(|alerts| protect_from_replay(&alerts.0, evaluated, slot.slot_ms, marking));
         }
         let (mut results, turns): (Vec<_>, Vec<_>) = evaluated.into_iter().map(|rule| (rule.result, rule.turn)).unzip();
         let timing = SlotTiming { slot_ms: slot.slot_ms, began_ms, now_ms: self.leader.now()?, may_repeat: true };
@@ -139,7 +149,7 @@ fn is_complete(running: &Running, now_ms: Timestamp) -> bool {
 }
 
 /// Leaves a trace of this slot in the alerts that a repetition of earlier slots would otherwise fire again, or take for unseen.
-fn protect_from_replay(alerts: &RuleState, FallbackResult { result, turn, .. }: &mut FallbackResult, slot_ms: Timestamp) {
+fn protect_from_replay(alerts: &RuleState, FallbackResult { result, turn, .. }: &mut FallbackResult, slot_ms: Timestamp, marking: Marking) {
     let is_recent = |key: &u64| alerts.get(*key).and_then(|alert| alert.lifecycle.resolved_at_ms) > Some(slot_ms - REPLAYED_MS_MAX);
     if result.stats.omissions.is_empty() {
         result.changes.retain(|change| !matches!(change, Change::Remove { key } if is_recent(key)));
@@ -153,7 +163,10 @@ fn protect_from_replay(alerts: &RuleState, FallbackResult { result, turn, .. }: 
     let mark = |alert: &Alert| {
         let is_timed =
             alert.state() == AlertState::Pending || alert.state() == AlertState::Firing && alert.lifecycle.keep_firing_since_ms.is_some();
-        let is_unmarked = is_timed && alert.lifecycle.changed_ms <= Some(slot_ms - MARK_INTERVAL_MS);
+        let is_unmarked = match marking {
+            Marking::Timed => is_timed && alert.lifecycle.changed_ms <= Some(slot_ms - MARK_INTERVAL_MS),
+            Marking::All => alert.state() != AlertState::Inactive,
+        };
         // The cursor does not show a new leader that a late page has been sent.
         let late =
             alert.lifecycle.late.filter(|notice| alert.state() == AlertState::Firing || slot_ms <= notice.shown_until_ms + LATE_SLOT_MS);

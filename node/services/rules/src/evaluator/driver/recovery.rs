@@ -1,6 +1,6 @@
 //! What a driver does differently after an outage.
 
-use super::Driver;
+use super::{Driver, FAILOVER_MS_MAX};
 use crate::evaluator::executor::Task;
 use crate::evaluator::outage::{Gate, GroupPosition, Outage, Pass, RuleCursors, RuleWait, SlotWait};
 use crate::evaluator::state::Edit;
@@ -17,8 +17,6 @@ use std::time::Duration;
 const POLL: Duration = Duration::from_secs(1);
 /// The least pause between two plans of a group that waits for other groups.
 const POLL_MIN: Duration = Duration::from_millis(50);
-/// A failover or an impaired node delays a slot by at most this much.
-const FAILOVER_MS_MAX: i64 = 15_000;
 
 impl Driver {
     /// Returns the next pass. If none is due, waits until that may have changed.
@@ -80,7 +78,7 @@ impl Driver {
     /// Reports a change of what the group waits for.
     pub(super) fn report_waiting(&self, change: impl FnOnce(&Progress) -> Progress) {
         self.report(change);
-        crate::metrics::set_waiting_rules(self.leader.workspace(), self.leader.evaluator().waiting_rules());
+        self.leader.set_gauge(crate::metrics::set_waiting_rules, self.leader.evaluator().waiting_rules());
     }
 
     /// Records an outage if a slot, whose last evaluation `took` so long, was held up for longer than by a failover. This finds the

@@ -44,7 +44,9 @@ impl Driver {
             return Ok(());
         }
         self.leader.confirm().await?;
-        self.end_series(last, now_ms).await?;
+        if self.leader.copy().is_none() {
+            self.end_series(last, now_ms).await?;
+        }
         self.committed_version = None;
         while self.read(|state| !state.rules.is_empty()) == Some(true) {
             if tokio::time::timeout(BACKOFF.max(), self.orders.changed()).await.is_ok() {

@@ -1,7 +1,7 @@
 //! When a driver sends its alerts to external Alertmanagers.
 
 use super::{Driver, SLEEP_MAX};
-use crate::evaluator::external::validity_ms;
+use crate::evaluator::external::{Sent, validity_ms};
 use crate::evaluator::outage::Outage;
 use crate::evaluator::state::Cursor;
 use alerting::rules::{Alert, Change};
@@ -30,12 +30,17 @@ impl Driver {
     /// Notes the end of an outage in which the alerts of the group have expired in external Alertmanagers.
     pub(super) fn note_expiry(&mut self, outages: &[Outage], slot: Cursor) {
         let validity_ms = validity_ms(slot, millis(self.node.local.config().rules.resend_delay));
-        let silent_ms = |outage: &Outage| outage.end_ms - self.fallback_ms.map_or(outage.start_ms, |sent_ms| sent_ms.max(outage.start_ms));
+        let sent_ms = self.fallback_ms.max(self.leader.evaluator().recovery.copy_ms());
+        let silent_ms = |outage: &Outage| outage.end_ms - sent_ms.map_or(outage.start_ms, |sent_ms| sent_ms.max(outage.start_ms));
         self.expired_ms = outages.iter().rfind(|outage| silent_ms(outage) >= validity_ms).map(|outage| outage.end_ms);
     }
 
     /// Sends the alerts that are due at the time of `slot`.
     pub(super) async fn send(&mut self, slot: Cursor) {
+        if !self.leader.may_notify() {
+            self.sent = Sent::default();
+            return;
+        }
         let mut rules = self.read(|state| state.rules.clone()).unwrap_or_default();
         // An expired alert would page again, although it may have ended in the outage. It is sent when it has caught up.
         for (key, rule) in rules.iter_mut().filter(|_| self.expired_ms.is_some()) {
@@ -50,7 +55,10 @@ impl Driver {
             let unconfirmed = self.unconfirmed_rules();
             rules.retain(|key, _| !unconfirmed.contains(key));
         }
-        rules.extend(Box::pin(self.report_lost_access(slot)).await);
+        match self.leader.copy() {
+            Some(copy) => rules.values_mut().for_each(|rule| rule.alerts.0 = Arc::new(copy.outgoing(&rule.alerts.0, slot.slot_ms))),
+            None => rules.extend(Box::pin(self.report_lost_access(slot)).await),
+        }
         self.sent.enqueue(&self.node, &self.leader, slot, rules).await;
     }
 

@@ -1,7 +1,7 @@
 //! Expands the templates of an alerting rule, and runs the queries in them.
 
 use super::Run;
-use crate::evaluator::outage::RuleTurn;
+use crate::evaluator::outage::{RuleTurn, ScopeTurn};
 use crate::evaluator::queries::Failure;
 use crate::evaluator::status::RuleStats;
 use crate::log::{Level, Log};
@@ -104,8 +104,8 @@ impl Run<'_> {
 }
 
 fn treatment(turn: Option<&RuleTurn>, alerts: &RuleState, labels: &Labels, slot_ms: model::Timestamp) -> Treatment {
-    let Some(turn) = turn else { return Treatment::Evaluate };
-    let Some(turn) = turn.of(labels).filter(|_| alerts.is_due(labels, slot_ms)) else { return Treatment::Leave };
+    let turn = turn.map_or(Some(ScopeTurn::default()), |turn| turn.of(labels));
+    let Some(turn) = turn.filter(|_| alerts.is_due(labels, slot_ms)) else { return Treatment::Leave };
     let fired_ms = turn.keeps_fired_by_ms.and_then(|_| alerts.find(labels)?.lifecycle.fired_at_ms);
     if fired_ms.is_some() && fired_ms <= turn.keeps_fired_by_ms { Treatment::Keep } else { Treatment::Evaluate }
 }

@@ -4,12 +4,13 @@
 use super::Recovery;
 use super::catalog::RuleCatalog;
 use super::cursors::{RuleTurn, ScopeTurn};
-use super::missing::{self, BUFFER_DELAY_MS, MissingScopes, Origin, ReadTimes, is_overdue};
+use super::missing::{self, BUFFER_DELAY_MS, MissingScopes, Origin, ReadTimes, ScrapeSlots, is_overdue};
 use super::plan::SlotWait;
 use super::survey::{HISTORY_MS, SampleTime};
 use super::surveys::selector_text;
 use crate::RulesHandle;
 use crate::evaluator::queries::{Failure, NOT_A_VECTOR, Queried, samples_of};
+use crate::minority::StateCopy;
 use base::compute::cores;
 use base::memory::Class;
 use db_client::recent::{LeftOut, RecentRead};
@@ -17,11 +18,12 @@ use db_client::scrape::RecentScrapes;
 use db_client::write::RuleSample;
 use db_client::{TargetScope, Workspace};
 use model::labels::METRIC_NAME;
+use model::sample::stale_nan;
 use model::{Labels, Matcher, Timestamp};
 use parking_lot::Mutex;
 use promql::ast::Expr;
 use promql::{Budget, MemorySource, Plan, QueryParams, RawSeries};
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, OnceCell};
@@ -36,10 +38,11 @@ pub(crate) struct FallbackReader<'a> {
     pub(super) node: &'a RulesHandle,
     pub(crate) workspace: Arc<Workspace>,
     pub(super) recovery: &'a Recovery,
+    pub(super) copy: Option<&'a StateCopy>,
     pub(super) catalog: Arc<RuleCatalog>,
     pub(super) times: ReadTimes,
-    /// The keys of the targets whose scrapes are in memory, or that are gone. A series that such a target lacks has ended.
-    pub(super) current_targets: OnceCell<BTreeSet<u64>>,
+    /// By key, the targets whose scrapes are in memory, or that are gone. A series that such a target lacks has ended.
+    pub(super) current_targets: OnceCell<BTreeMap<u64, Vec<ScrapeSlots>>>,
 }
 
 /// What is missing of the inputs of one query.
@@ -131,19 +134,30 @@ impl FallbackReader<'_> {
     async fn read(&self, plan: &Plan) -> Result<(Vec<RawSeries>, Shortage), String> {
         let (mut series, mut shortage) = (Vec::<RawSeries>::new(), Shortage::default());
         for select in plan.fragments() {
+            if self.copy.is_some_and(StateCopy::has_lost_all) {
+                return Err("this node is cut off".to_owned());
+            }
             let selector = selector_text(&select.matchers);
             let gathered = self.gather(&select.into()).await.map_err(|reason| format!("{selector} cannot be read: {reason}"))?;
             let (catalog, times) = (Arc::clone(&self.catalog), ReadTimes { end_ms: select.end_ms.min(self.times.end_ms), ..self.times });
-            let work = move || (overdue_series(&gathered, &catalog, times), gathered.source.series().cloned().collect::<Vec<_>>());
-            let (overdue, found) = self.node.local.compute(work).await.map_err(|error| error.to_string())?;
+            let work = move || (series_states(&gathered, &catalog, times), gathered.source.series().cloned().collect::<Vec<_>>());
+            let (states, found) = self.node.local.compute(work).await.map_err(|error| error.to_string())?;
             let mut scopes = MissingScopes::default();
-            for (scope, origin) in overdue {
-                let is_missing = match origin {
-                    None => false,
-                    Some(Origin::Rule { .. }) => true,
-                    Some(_) => !self.current_targets.get_or_init(|| self.find_current_targets()).await.contains(&scope.key()),
+            for (found, SeriesState { scope, origin, overdue_since_ms }) in found.iter().zip(states) {
+                let is_missing = match (overdue_since_ms, origin) {
+                    (None, _) => false,
+                    (Some(_), Origin::Rule { .. }) => true,
+                    (Some(newest_ms), _) => {
+                        let target = self.current_targets.get_or_init(|| self.find_current_targets()).await.get(&scope.key());
+                        // The node that has taken over the target does not know the series, and a minority writes no markers.
+                        let ended_ms = target.into_iter().flatten().find_map(|slots| slots.after(newest_ms));
+                        series.extend(ended_ms.map(|time_ms| RawSeries::floats(found.labels.clone(), vec![time_ms], vec![stale_nan()])));
+                        target.is_none()
+                    }
                 };
-                scopes.add(scope, is_missing);
+                // Once a copy is silent, backlogs arrive, and only its group waits for them.
+                let is_doubtful = self.copy.is_some_and(|copy| copy.has_lost(scope.key()) || copy.is_silent() && origin == Origin::Stored);
+                scopes.add(scope, is_missing || is_doubtful);
             }
             // A series that has begun in the outage leaves no trace when its samples are lost.
             let is_lost = self.recovery.fallback.lock().lost_ms.is_some_and(|lost_ms| self.times.end_ms < lost_ms + BUFFER_DELAY_MS);
@@ -206,23 +220,31 @@ impl FallbackReader<'_> {
         if bytes > bytes_max { Err(LeftOut::Size(bytes_max).to_string()) } else { Ok(series) }
     }
 
-    async fn find_current_targets(&self) -> BTreeSet<u64> {
+    async fn find_current_targets(&self) -> BTreeMap<u64, Vec<ScrapeSlots>> {
         let read = RecentRead { matchers: vec![Matcher::equal(METRIC_NAME, "up")], start_ms: self.times.end_ms, end_ms: self.times.end_ms };
         let (found, times) = (self.scrapes(&read).await.unwrap_or_default(), ReadTimes { alive_ms: Timestamp::MIN / 2, ..self.times });
         let queues = self.node.scrape_queues.get().and_then(Weak::upgrade);
         self.recovery.fallback.lock().gone_targets.extend(queues.iter().flat_map(|queues| queues.gone(&self.workspace.record.id)));
         let gone = self.recovery.fallback.lock().gone_targets.clone();
         let work = move || {
-            let source = MemorySource::new(found);
-            let current = source.series().filter(|up| !is_overdue(&sample_times(up), Origin::Scraped, times));
-            current.map(|up| TargetScope::of(&up.labels).key()).chain(gone).collect()
+            let mut current: BTreeMap<u64, Vec<ScrapeSlots>> = gone.into_iter().map(|key| (key, Vec::new())).collect();
+            for up in MemorySource::new(found).series().filter(|up| !is_overdue(&sample_times(up), Origin::Scraped, times)) {
+                current.entry(TargetScope::of(&up.labels).key()).or_default().extend(ScrapeSlots::of(&up.timestamps));
+            }
+            current
         };
         self.node.local.compute(work).await.unwrap_or_default()
     }
 }
 
-/// Returns the scope of each series, with its origin if it is overdue.
-fn overdue_series(gathered: &Gathered, catalog: &RuleCatalog, times: ReadTimes) -> Vec<(TargetScope, Option<Origin>)> {
+struct SeriesState {
+    scope: TargetScope,
+    origin: Origin,
+    /// The time of its newest sample, if the next one is overdue.
+    overdue_since_ms: Option<Timestamp>,
+}
+
+fn series_states(gathered: &Gathered, catalog: &RuleCatalog, times: ReadTimes) -> Vec<SeriesState> {
     let judge = |series: &RawSeries| {
         let (samples, is_buffered) = (sample_times(series), gathered.buffered.contains(&series.labels));
         let origin = match samples.last().and_then(|newest| catalog.writer_of(series.labels.metric_name(), newest.time_ms)) {
@@ -230,7 +252,8 @@ fn overdue_series(gathered: &Gathered, catalog: &RuleCatalog, times: ReadTimes) 
             None if is_buffered => Origin::Scraped,
             None => Origin::Stored,
         };
-        (TargetScope::of(&series.labels), is_overdue(&samples, origin, times).then_some(origin))
+        let overdue_since_ms = samples.last().filter(|_| is_overdue(&samples, origin, times)).map(|newest| newest.time_ms);
+        SeriesState { scope: TargetScope::of(&series.labels), origin, overdue_since_ms }
     };
     gathered.source.series().map(judge).collect()
 }

@@ -83,6 +83,7 @@ impl<'a> Gate<'a> {
             node: self.node,
             workspace,
             recovery: &self.leader.evaluator().recovery,
+            copy: self.leader.copy(),
             catalog,
             times,
             current_targets: OnceCell::new(),

@@ -14,6 +14,8 @@ pub(super) struct FallbackMemory {
     pub(super) gone_targets: BTreeSet<u64>,
     /// When samples in memory may last have been lost: with the previous leader, or with a node that has stopped or did not answer.
     pub(super) lost_ms: Option<Timestamp>,
+    /// When a node that has acted without the control group handed over.
+    pub(super) copy_ms: Option<Timestamp>,
     /// The process on each reachable node.
     processes: Option<BTreeMap<StoreId, u64>>,
 }

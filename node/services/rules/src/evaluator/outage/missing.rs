@@ -53,6 +53,26 @@ pub(super) fn is_overdue(samples: &[SampleTime], origin: Origin, times: ReadTime
     newest.time_ms + due_after_ms <= times.end_ms && latest_ms >= times.alive_ms - PUNCTUAL_MS && times.end_ms > times.alive_ms
 }
 
+/// The times at which a target is scraped.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ScrapeSlots {
+    /// The slot before the newest. The samples of the newest may have arrived between two reads.
+    settled_ms: Timestamp,
+    interval_ms: i64,
+}
+
+impl ScrapeSlots {
+    /// Derives them from the last samples of its `up`.
+    pub(super) fn of(times_ms: &[Timestamp]) -> Option<Self> {
+        Some(Self { settled_ms: *times_ms.iter().nth_back(1)?, interval_ms: times_ms.windows(2).map(|pair| pair[1] - pair[0]).min()? })
+    }
+
+    /// Returns the slot in which a series of the target has ended. A series with timestamps of its own ends by lookback, as in Prometheus.
+    pub(super) fn after(self, newest_ms: Timestamp) -> Option<Timestamp> {
+        (newest_ms < self.settled_ms && (self.settled_ms - newest_ms) % self.interval_ms == 0).then_some(newest_ms + self.interval_ms)
+    }
+}
+
 /// For each scope that has series of one selector, whether one of them is missing.
 #[derive(Debug, Default)]
 pub(super) struct MissingScopes(BTreeMap<TargetScope, bool>);

@@ -15,7 +15,7 @@ const ROUND_MS: i64 = 1000;
 const OUTAGE_MS_MIN: i64 = 4000;
 
 /// Rule groups fall back after their workspace has lacked disk space or a majority for this long.
-const FALLBACK_AFTER_MS: i64 = 45_000;
+pub(crate) const FALLBACK_AFTER_MS: i64 = 45_000;
 
 /// An outage that has lasted for so long that rule groups fall back.
 #[derive(Clone, Copy, Debug)]
@@ -107,6 +107,12 @@ fn outages_within(node: &RulesHandle, workspace: &str, ahead_ms: i64) -> Vec<Out
     outages
 }
 
+/// Whether a workspace takes no writes because disks are full.
+pub(super) fn lacks_space(node: &RulesHandle, workspace: &str) -> bool {
+    let stoppage = node.write_monitor.0.lock().workspaces.get(workspace).and_then(|history| history.stoppage);
+    stoppage.is_some_and(|stoppage| stoppage.cause == Unwritable::NoDiskSpace)
+}
+
 /// Completes when an outage has begun that `known` lacks.
 pub(crate) async fn interrupted(node: &RulesHandle, workspace: &str, known: &[Outage]) {
     let newest_start = |outages: &[Outage]| outages.last().map(|outage| outage.start_ms);
@@ -120,10 +126,16 @@ pub(crate) async fn interrupted(node: &RulesHandle, workspace: &str, known: &[Ou
 /// The built-in alerts have [their own way](crate::builtin::fallback).
 pub(crate) fn stoppage(node: &RulesHandle, leader: &Leader) -> Option<Stoppage> {
     let start_ms = (*leader.evaluator().recovery.ongoing_since_ms.lock())?;
+    if let Some(copy) = leader.copy() {
+        return Some(Stoppage { start_ms, cause: copy.origin.cause });
+    }
     let seen = node.write_monitor.0.lock().workspaces.get(leader.workspace())?.stoppage?;
     let may_act = leader.workspace() != WorkspaceId::SYSTEM && *node.imported_history.borrow() == ImportedHistory::Complete;
-    let is_due = node.metadata.time().latest() - seen.start_ms >= FALLBACK_AFTER_MS;
+    let now_ms = node.metadata.time().latest();
     let start_ms = leader.read(|state| {
+        // Nodes that start one by one lack a majority for a moment. A full disk does not pass so, and a restart does not renew its wait.
+        let failing_ms = state.evaluator.oldest_pending_ms().filter(|_| seen.cause == Unwritable::NoDiskSpace);
+        let is_due = now_ms - failing_ms.unwrap_or(now_ms).min(seen.start_ms) >= FALLBACK_AFTER_MS;
         let stored_ms = state.evaluator.outages.last().filter(|stored| stored.is_ongoing()).map(|stored| stored.start_ms);
         // A new leader takes the cursors for the start, but those move until the groups fall back.
         let earliest_ms = start_ms - FALLBACK_AFTER_MS - OUTAGE_MS_MIN;

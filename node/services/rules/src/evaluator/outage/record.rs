@@ -9,6 +9,7 @@ use crate::RulesHandle;
 use crate::evaluator::commit::propose;
 use crate::evaluator::state::{Command, State};
 use crate::group::{Leader, outages_seen_by};
+use crate::minority::StateCopy;
 use db_client::CallError;
 use futures::future::join_all;
 use model::Timestamp;
@@ -64,6 +65,9 @@ impl Recovery {
 
     /// Returns in order the outages that can still affect a slot. `observed` are those of this node's monitor.
     pub(crate) async fn outages(&self, node: &Arc<RulesHandle>, leader: &Leader, observed: &[Outage]) -> Result<Vec<Outage>, CallError> {
+        if let Some(copy) = leader.copy() {
+            return Ok(self.outages_of_copy(leader, copy, observed.last().copied(), leader.now()?));
+        }
         let mut record = self.record.lock().await;
         let stored = leader.read(|state| state.evaluator.outages.clone());
         let now_ms = leader.now()?;
@@ -111,6 +115,23 @@ impl Recovery {
         Ok(outages)
     }
 
+    /// A copy always falls back, so its last outage is ongoing. If the shards of the workspace take writes, that one starts in the far
+    /// future, and no series counts as missing.
+    fn outages_of_copy(&self, leader: &Leader, copy: &StateCopy, observed: Option<Outage>, now_ms: Timestamp) -> Vec<Outage> {
+        let observed = observed.filter(|outage| now_ms - outage.end_ms < if copy.is_silent() { WAIT_MS_MAX } else { SILENCE_MS_MAX });
+        let (mut outages, pending_ms) = leader.read(|state| (state.evaluator.outages.clone(), state.evaluator.oldest_pending_ms()));
+        outages.retain(|stored| observed.is_some() && !stored.is_ongoing() && stored.end_ms > copy.origin.start_ms - WAIT_MS_MAX);
+        // A node that has started during the outage takes all earlier time for a part of it.
+        let earliest_ms = pending_ms.unwrap_or(now_ms).min(copy.origin.start_ms) - REPLAY_MS_MAX;
+        let start_ms = observed.map_or(Outage::ONGOING, |outage| outage.start_ms.max(earliest_ms));
+        outages.push(Outage { start_ms, end_ms: Outage::ONGOING });
+        *self.ongoing_since_ms.lock() = Some(start_ms);
+        // A sender without a queue leaves a gap.
+        let mut memory = self.fallback.lock();
+        memory.lost_ms = memory.lost_ms.max(observed.filter(|outage| !outage.is_ongoing()).map(|outage| outage.end_ms));
+        outages
+    }
+
     /// Replicates when the lags of targets last shrank, so that a new leader goes on waiting for those backlogs and for no others.
     pub(crate) async fn store_backlogs(&self, leader: &Leader) -> Result<(), CallError> {
         // One group does this for all.
@@ -140,6 +161,9 @@ async fn confirm(node: &Arc<RulesHandle>, leader: &Leader, observed: &[Outage], 
 /// that a restart does not renew the wait for it.
 fn suspected_outages(state: &State, observed: &[Outage], record: &OutageRecord) -> Vec<Outage> {
     let Some(known_ms) = state.outages_known_until_ms() else { return Vec::new() };
+    // The cursors go on while rules wait. If no earlier outage explains that wait, the previous leader has seen this one begin.
+    let is_unexplained = |pending_ms: &Timestamp| record.ended.iter().all(|outage| outage.end_ms + WAIT_MS_MAX < *pending_ms);
+    let known_ms = state.oldest_pending_ms().filter(is_unexplained).map_or(known_ms, |pending_ms| pending_ms.min(known_ms));
     // Groups with a query offset pass the start of an outage while it lasts.
     let start_ms = record.ongoing.map_or(known_ms, |outage| outage.start_ms.min(known_ms));
     let start_ms = record.ended.iter().filter(|outage| !outage.is_refusal()).map(|outage| outage.end_ms + 1).fold(start_ms, i64::max);

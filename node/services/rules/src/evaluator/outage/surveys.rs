@@ -2,7 +2,7 @@
 
 use super::catalog::RuleCatalog;
 use super::survey::{HISTORY_MS, SampleTime, Survey, SurveyBuilder};
-use super::{BacklogTimes, Outage};
+use super::{BacklogTimes, Outage, monitor};
 use crate::RulesHandle;
 use db_client::CallError;
 use db_client::TargetScope;
@@ -152,7 +152,10 @@ impl Surveys {
         entry.first_read_ms = Some(first_read_ms);
         entry.next_read = Instant::now() + PAUSE_MAX.min(PAUSE + began.elapsed() * PAUSE_FACTOR);
         let survey = Arc::new(survey);
-        entry.previous = Some(Arc::clone(&survey));
+        // A full shard answers reads, which therefore do not show that the outage has ended for its series.
+        if !monitor::lacks_space(request.node, &request.scope.workspace.record.id) {
+            entry.previous = Some(Arc::clone(&survey));
+        }
         Ok(Arc::clone(entry.survey.insert(survey)))
     }
 

@@ -2,7 +2,7 @@
 
 use super::{GroupState, State};
 use alerting::LabelSet;
-use alerting::rules::AlertLoad;
+use alerting::rules::{Alert, AlertLoad};
 use std::collections::HashSet;
 
 impl State {
@@ -18,7 +18,12 @@ impl State {
 
     /// Returns the annotations of all alerts.
     pub(crate) fn annotations(&self) -> HashSet<LabelSet> {
-        self.rules().flat_map(|rule| rule.alerts.0.alerts()).map(|alert| alert.annotations.clone()).collect()
+        self.alerts().map(|alert| alert.annotations.clone()).collect()
+    }
+
+    /// Returns the alerts of all rules.
+    pub(crate) fn alerts(&self) -> impl Iterator<Item = &Alert> {
+        self.rules().flat_map(|rule| rule.alerts.0.alerts())
     }
 }
 

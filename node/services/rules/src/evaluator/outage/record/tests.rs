@@ -1,5 +1,5 @@
 use super::{Outage, OutageRecord, RefusalSpan, intersection, suspected_outages};
-use crate::evaluator::state::{Command, Commit, Cursor, GroupId, apply};
+use crate::evaluator::state::{Command, Commit, Cursor, Edit, GroupId, apply};
 use crate::group::WorkspaceState;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -43,6 +43,16 @@ fn restarts_before_the_next_slot_never_extend_an_outage() {
             assert_eq!(record.ended.last().map(|outage| outage.end_ms), starts_ms.iter().min().copied());
         }
     }
+}
+
+#[test]
+fn a_new_leader_finds_the_start_of_an_outage_in_which_the_cursors_have_gone_on() {
+    let mut state = waiting_state();
+    let group = GroupId { namespace: "n".to_owned(), name: "g".to_owned() };
+    let cursor = Cursor { slot_ms: OUTAGE.start_ms + 40_000, interval_ms: 5000, query_offset_ms: 0 };
+    let edits = vec![Edit::SetWaiting { rules: [(1, OUTAGE.start_ms - cursor.interval_ms)].into() }];
+    apply(&mut state, 0, Command::Commit(Commit { group, sequence: 2, revision: 1, cursor, staged: 0, edits }));
+    assert_eq!(agreed(&state, &OutageRecord::default(), &[OUTAGE.end_ms]), [OUTAGE]);
 }
 
 #[test]
