@@ -35,7 +35,7 @@ pub fn describe() {
     describe_counter!(
         POSTPONED,
         Unit::Count,
-        "Attempts to write the backlog of a standby HA replica while the elected one is awaited after an outage, by workspace."
+        "Attempts to write the backlog of a standby HA replica while the elected one has yet to send it, by workspace."
     );
     describe_counter!(INDEX_CACHE, Unit::Count, "Matcher lookups in the index cache, by result: hit or miss.");
     describe_gauge!(INDEX_CACHE_BYTES, Unit::Bytes, "Size of the index cache in bytes.");

@@ -173,7 +173,7 @@ async fn c10_a_named_pair_with_fewer_series_than_shards_counts_once() {
     assert_eq!((counts.as_array().unwrap().len(), &counts[0]["value"][1]), (1, &json!("18")), "{counts}");
 }
 
-/// Both replicas return at once with six hours. In the last cluster, one of them dies after two.
+/// Both replicas return at once with six hours, and most shards get series of at most one. In the last cluster, one of them dies after two.
 #[tokio::test]
 async fn c10_the_backlogs_of_a_named_pair_leave_no_target_out_and_count_once() {
     let dir = tempfile::tempdir().unwrap();
@@ -183,8 +183,7 @@ async fn c10_the_backlogs_of_a_named_pair_leave_no_target_out_and_count_once() {
     let start_ms = now_ms() - 9 * 3_600_000;
     let request = async |cluster: &str, pod: &str, hour: i64| {
         let samples: Vec<_> = (0..60).map(|minute| (start_ms + (hour * 60 + minute) * 60_000, 1.0)).collect();
-        // Every shard gets series of both replicas. One that lacks those of the elected replica keeps the backlog of the standby.
-        let all = (0..200).map(|target| series(&of_named(cluster, pod, &target.to_string()), &samples));
+        let all = (0..3).map(|target| series(&of_named(cluster, pod, &target.to_string()), &samples));
         let (status, body) = caller.write_once(usize::from(pod == "second"), "/api/v1/write", all.collect()).await;
         assert!(status.is_success() || status == StatusCode::SERVICE_UNAVAILABLE, "{status}: {body:?}");
         status.is_success().then_some(())
@@ -203,5 +202,5 @@ async fn c10_the_backlogs_of_a_named_pair_leave_no_target_out_and_count_once() {
     caller.succeed(Method::PUT, "/workspaces/default/ingest-rules", "ha_failover_timeout: 1s").await;
     send("e", "second", 2..6).await;
     let whole = caller.result(0, "count(sum by (cluster, instance) (count_over_time(up[10h])) == 360)", now_ms()).await;
-    assert_eq!(whole[0]["value"][1], "1000");
+    assert_eq!(whole[0]["value"][1], "15");
 }

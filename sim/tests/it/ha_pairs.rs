@@ -3,6 +3,7 @@
 use crate::support::{NO_USAGE_TRACKING, create_workspace, value, wait_level, write};
 use futures::future::join_all;
 use sim::scenario::{self, Node, Series};
+use std::ops::Range;
 use std::time::Duration;
 
 const SCRAPE: Duration = Duration::from_secs(15);
@@ -111,5 +112,115 @@ fn c10_a_standby_does_not_take_over_from_a_healthy_replica_in_a_new_workspace() 
             }
             cluster.sleep(Duration::from_secs(2)).await;
         }
+    });
+}
+
+/// Longer than a standby may be ahead, so that no scrape falls into the gap of a failover.
+const NAMED_SCRAPE_MS: i64 = 90_000;
+
+/// A pair whose replicas the label `pod` names. Both return at once with a backlog, and then go on for some minutes.
+#[derive(Debug)]
+struct NamedPair {
+    cluster: String,
+    first_ms: i64,
+    scrapes: i64,
+    targets: usize,
+    /// The targets in one request.
+    queue_targets: usize,
+    /// The scrapes that each replica lacks, because it has restarted or died.
+    lacking: [Range<i64>; 2],
+}
+
+impl NamedPair {
+    fn generate(node: Node<'_>, number: usize) -> Self {
+        let cluster = number.to_string();
+        let mut random = node.cluster.random(&cluster);
+        let most = *random.pick(&[0, 20, 100, 250]).unwrap();
+        let backlog = random.within(0..=most);
+        let (scrapes, mut lacking) = (backlog.cast_signed() + 4, [0..0, 0..0]);
+        if backlog >= 12 && random.chance(70) {
+            let from = if random.chance(20) { 0 } else { random.within(0..=backlog - 12) };
+            let to = if random.chance(50) { scrapes } else { random.within(from + 4..=backlog).cast_signed() };
+            lacking[usize::from(random.chance(50))] = from.cast_signed()..to;
+        }
+        Self {
+            cluster,
+            first_ms: node.cluster.now_ms() - backlog.cast_signed() * NAMED_SCRAPE_MS,
+            scrapes,
+            targets: *random.pick(&[1, 1, 2, 3, 12]).unwrap(),
+            queue_targets: *random.pick(&[2, 12]).unwrap(),
+            lacking,
+        }
+    }
+
+    fn time_ms(&self, scrape: i64) -> i64 {
+        self.first_ms + scrape * NAMED_SCRAPE_MS
+    }
+
+    /// Sends in time order, and repeats a request until it is accepted.
+    async fn send(&self, node: Node<'_>, replica: usize) {
+        let (pod, lacking) = (format!("prometheus-{replica}"), &self.lacking[replica]);
+        let mut random = node.cluster.random(&format!("{} {pod}", self.cluster));
+        for Range { mut start, end } in [0..lacking.start, lacking.end..self.scrapes] {
+            while start < end {
+                let pause_ms = if random.chance(50) { 0 } else { random.within(0..=1500) };
+                let due_ms = (self.time_ms(start) - node.cluster.now_ms()).max(0).unsigned_abs();
+                node.cluster.sleep(Duration::from_millis(due_ms + pause_ms)).await;
+                let times_ms = (start..end).take(random.within(1..=40) as usize).map(|scrape| self.time_ms(scrape));
+                let samples: Vec<_> = times_ms.filter(|t| *t <= node.cluster.now_ms()).map(|t| (t, 1.0)).collect();
+                let one = |target: usize| {
+                    let labels = [("cluster", &*self.cluster), ("__replica__", &pod), ("pod", &pod), ("instance", &target.to_string())];
+                    Series::new("up", &labels, &samples)
+                };
+                let all: Vec<_> = (0..self.targets).map(one).collect();
+                join_all(all.chunks(self.queue_targets).map(async |series| {
+                    let is_accepted = async || {
+                        let status = node.write("default", series).await.status;
+                        assert!([202, 204, 503].contains(&status), "{status} for {self:?}");
+                        (status != 503).then_some(())
+                    };
+                    node.cluster.eventually("a request is accepted", Duration::from_secs(200), is_accepted).await;
+                }))
+                .await;
+                start += samples.len() as i64;
+            }
+        }
+    }
+
+    /// Returns the scrapes that a target has not exactly once, with their counts.
+    async fn wrong_scrapes(&self, node: Node<'_>, target: usize) -> Vec<(i64, usize)> {
+        let query = format!("up{{cluster='{}',instance='{target}'}}[12h]", self.cluster);
+        let body = node.query("default", &query, node.cluster.now_ms()).await.assert_status(200).json();
+        let points = body["data"]["result"].as_array().unwrap().iter().flat_map(|series| series["values"].as_array().unwrap());
+        let times_ms: Vec<i64> = points.map(|point| (point[0].as_f64().unwrap() * 1000.0).round() as i64).collect();
+        let count = |scrape| (scrape, times_ms.iter().filter(|t| **t == self.time_ms(scrape)).count());
+        (0..self.scrapes).map(count).filter(|(_, count)| *count != 1).collect()
+    }
+}
+
+async fn assert_named_pairs_count_once(nodes: &[Node<'_>]) {
+    wait_level(nodes).await;
+    let senders = [nodes[0], nodes[nodes.len() - 1]];
+    let pairs: Vec<_> = (0..16).map(|number| NamedPair::generate(nodes[0], number)).collect();
+    join_all(pairs.iter().flat_map(|pair| [0, 1].map(|replica| pair.send(senders[replica], replica)))).await;
+    for pair in &pairs {
+        for target in 0..pair.targets {
+            assert_eq!(pair.wrong_scrapes(nodes[0], target).await, [], "target {target} of {pair:?}");
+        }
+    }
+}
+
+#[test]
+fn c10_each_scrape_of_generated_named_pairs_is_stored_once_on_three_nodes() {
+    scenario::run(async |cluster| {
+        let shards = format!("--cluster.initial-shards={}", cluster.random("shards").within(1..=8));
+        assert_named_pairs_count_once(&cluster.start::<3>(&[NO_USAGE_TRACKING, &shards]).await).await;
+    });
+}
+
+#[test]
+fn c10_each_scrape_of_generated_named_pairs_is_stored_once_in_20_shards() {
+    scenario::run(async |cluster| {
+        assert_named_pairs_count_once(&cluster.start::<1>(&[NO_USAGE_TRACKING, "--cluster.initial-shards=20"]).await).await;
     });
 }

@@ -32,15 +32,17 @@ pub(super) struct StandbyPart<'a> {
 impl Shard {
     /// Whether the sender of a part must repeat it later. `now_ms` is cluster time.
     ///
-    /// That holds for the backlog of a standby while the elected replica has not returned from an outage of the shard. If it never
-    /// does, this is the only copy of those samples.
+    /// That holds for the backlog of a standby while the elected replica has not returned from an outage of the shard, or has
+    /// not come as far. If it never does, this is the only copy of those samples.
     #[must_use]
     pub fn postpones(&self, now_ms: Timestamp, input: PartInput<'_>) -> bool {
-        let is_postponed = matches!(input.origin, Origin::Twin(twin) if self.is_awaiting_elected(now_ms, twin))
+        let Origin::Twin(twin) = input.origin else { return false };
+        let is_awaiting = self.is_awaiting_elected(now_ms, twin)
             && StandbyPart::leave_out(self, input.rows, BTreeSet::new())
                 .ok()
                 .and_then(|part| part?.range)
                 .is_some_and(|(oldest_ms, _)| now_ms.saturating_sub(oldest_ms) > SCRAPE_DELAY_MS);
+        let is_postponed = is_awaiting || self.is_ahead_in_backlog(now_ms, twin, input.rows);
         if is_postponed {
             metrics::count_postponed(self.store().identity().workspace.as_str());
         }

@@ -1,6 +1,6 @@
 //! Applying entries.
 
-use super::election::{has_other_targets, note_repeated};
+use super::election::has_other_targets;
 use super::write::{HaRole, Writer, Written};
 use super::{Shard, SinceCheckpoint};
 use crate::entry::{Entry, EntryError, EntryPart, Origin, Parts, RulesVersion, Twin, expand};
@@ -337,20 +337,19 @@ impl Shard {
             None if matches!(origin, Origin::Twin(twin) if has_other_targets(replicated, twin)) => HaRole::Claiming,
             _ => HaRole::Standby,
         };
+        // A part without rows stands for samples in other shards, which are old only in a backlog.
+        let shows_progress = is_backlog || rows.len() > 0 || replicated.rules_version < RulesVersion::V7;
         let writer = writer.with_origin(replicated, origin, role).with_backlog(is_backlog);
         let Written { mut verdict, shortest_distance_ms, newest_ms } =
             writer.with_admission(rejected, continuing).write(replicated, rows, &metadata)?;
         if let Origin::Twin(Twin { cluster, .. }) = origin {
-            if is_taken && verdict.deduplicated > 0 {
-                note_repeated(replicated, cluster);
-            }
             if let Some(distance_ms) = shortest_distance_ms.filter(|_| is_taken && replicated.rules_version >= RulesVersion::V2) {
                 replicated.elections.measure(replicated.time_ms, cluster, distance_ms);
             }
             if let Some(newest_ms) = newest_ms.filter(|_| is_taken && replicated.rules_version >= RulesVersion::V5) {
                 replicated.elections.cover(cluster, newest_ms);
             }
-            if is_taken && replicated.rules_version >= RulesVersion::V6 {
+            if is_taken && shows_progress && replicated.rules_version >= RulesVersion::V6 {
                 replicated.elections.note_progress(cluster);
             }
             self.told.elections(replicated, cluster);

@@ -193,12 +193,11 @@ impl<'a> Importer<'a> {
         let backlog = series.is_backlog.then(|| BacklogSamples::of(self, state, existing.slot, &pages)).transpose()?;
         self.store(state, series, existing.slot, labels, pages)?;
         let stored_ms = range_ms.filter(|_| self.verdict.accepted > accepted);
-        self.note_in_election(state, comparison, sid, stored_ms.map(|(first_ms, last_ms)| first_ms..=last_ms));
         if let Some(range_ms) = stored_ms {
             match backlog {
                 Some(backlog) => {
                     backlog.note(state, sid);
-                    if comparison.election.is_none() {
+                    if !comparison.is_by_election {
                         self.claim(state, series, sid, range_ms.1);
                     }
                 }

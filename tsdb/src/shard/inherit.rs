@@ -4,11 +4,13 @@
 
 use super::Shard;
 use crate::entry::{RulesVersion, Twin};
-use crate::rows::{Rows, labels_of};
-use crate::state::{InheritedElection, shard_of};
+use crate::record::Item;
+use crate::rows::{Row, Rows};
+use crate::state::{AHEAD_MS_MAX, InheritedElection, Spans, shard_of};
 use bytes::Bytes;
 use model::replicas::repeats_name;
 use model::{Generation, ShardId, Timestamp};
+use std::collections::BTreeSet;
 
 /// How long after the start of a generation shards consult each other. A replica that lags still writes to the previous generation.
 const INHERIT_MS: i64 = 3 * 3_600_000;
@@ -16,11 +18,10 @@ const INHERIT_MS: i64 = 3 * 3_600_000;
 const REQUIRED_MS: i64 = 5 * 60_000;
 /// How much later than the question the write may be applied.
 const QUEUE_MS: i64 = 3000;
-/// The shards that are asked at most because of a resharding, and because a label names the replica.
+/// The shards that are asked at most because of a resharding.
 const SOURCES_MAX: usize = 4;
-const PEERS_MAX: usize = 16;
-/// How far the backlog of a standby may be ahead of that of the elected replica. Their scrapes are up to an interval apart.
-const AHEAD_MS_MAX: i64 = 60_000;
+/// How long after its end the shards of a generation are asked because they may have got a backlog.
+const BACKLOG_MS: i64 = 7 * 86_400_000;
 
 /// The shards to ask before an election.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,25 +32,32 @@ pub struct ElectionSources {
     pub is_required: bool,
 }
 
-/// Whether `replica` is a standby in any of the [`Shard::election`]s, and no elected replica has come near `newest_ms` yet.
+/// Whether `replica` is a standby in any of the [`Shard::election`]s, in which the elected replica has not come near `newest_ms` yet.
 #[must_use]
 pub fn is_ahead_of_elected(elections: &[Bytes], replica: &str, newest_ms: Timestamp) -> bool {
     let of_others = elections.iter().filter_map(|bytes| InheritedElection::decode(bytes).ok()).filter(|one| one.replica() != replica);
-    of_others.map(|election| election.newest_ms()).max().is_some_and(|reached_ms| reached_ms < Some(newest_ms.saturating_sub(AHEAD_MS_MAX)))
+    of_others.map(|election| election.newest_ms()).min().is_some_and(|reached_ms| reached_ms < Some(newest_ms.saturating_sub(AHEAD_MS_MAX)))
+}
+
+/// Whether a float or a histogram in `rows` has a timestamp that `is_wanted`. Ignores malformed rows.
+pub(super) fn has_sample(rows: &[u8], is_wanted: impl Fn(Timestamp) -> bool) -> bool {
+    Rows::new(rows).map_while(Result::ok).any(|row| {
+        let mut is_found = row.samples().any(|sample| is_wanted(sample.timestamp_ms));
+        let read = row.records(|item, _| is_found |= matches!(item, Item::Sample(record) if is_wanted(record.timestamp_ms)));
+        read.is_ok() && is_found
+    })
 }
 
 impl Shard {
-    /// Returns the shards to ask before `rows` of an HA replica, placed by `generation`, are proposed. There are none while the
-    /// elected replica is active here. Ignores malformed rows.
+    /// Returns the shards to ask because of a resharding, before `rows` of an HA replica, placed by `generation`, are proposed. There are
+    /// none while the elected replica is active here. Ignores malformed rows.
     #[must_use]
     pub fn election_sources(&self, now_ms: Timestamp, twin: Twin<'_>, generation: u64, rows: &[u8]) -> ElectionSources {
         if self.rules_version() < RulesVersion::V5 || !self.told.is_election_vacant(now_ms.saturating_add(QUEUE_MS), twin.cluster) {
             return ElectionSources::default();
         }
         let generations = self.generations();
-        let current = generations.iter().rfind(|generation| generation.from_ms <= now_ms).map_or(&[][..], |current| &current.shards);
-        let mut shards: Vec<ShardId> = current.iter().take(self.peers_to_ask(twin, rows)).copied().filter(|id| *id != self.id).collect();
-        let sources_max = shards.len() + SOURCES_MAX;
+        let mut shards = Vec::new();
         let is_recent = |next: &Generation| {
             next.from_ms > now_ms.saturating_sub(INHERIT_MS) && (next.from_ms <= now_ms || next.generation <= generation)
         };
@@ -58,26 +66,53 @@ impl Shard {
         let around = || recent.iter().flat_map(|pair| pair.iter());
         let of_rows = Rows::new(rows).map_while(Result::ok).flat_map(|row| around().filter_map(move |one| shard_of(one, row.placement)));
         for shard in of_rows.chain(around().flat_map(|one| one.shards.iter().copied())) {
-            if shard != self.id && shards.len() < sources_max && !shards.contains(&shard) {
+            if shard != self.id && shards.len() < SOURCES_MAX && !shards.contains(&shard) {
                 shards.push(shard);
             }
         }
         ElectionSources { shards, is_required: newest[1].from_ms > now_ms.saturating_sub(REQUIRED_MS) }
     }
 
-    /// If a label names each replica, their series lie in different shards, and this one may never hear the elected replica. A part without
-    /// rows announces such a backlog, which the first shard has heard just before.
-    fn peers_to_ask(&self, twin: Twin<'_>, rows: &[u8]) -> usize {
-        let is_named = || Rows::new(rows).flatten().flat_map(|row| labels_of(row.labels)).any(|labels| repeats_name(&labels, twin.replica));
-        if self.rules_version() < RulesVersion::V7 {
-            0
-        } else if rows.is_empty() {
-            1
-        } else if self.told.elected_replica(twin.cluster).as_deref() != Some(twin.replica) && is_named() {
-            PEERS_MAX
-        } else {
-            0
-        }
+    /// Whether this shard knows too little to judge `rows` of an HA replica, and must consult the first shard.
+    ///
+    /// If a label names each replica, their series lie in different shards, and this one may never hear the elected replica. So it does
+    /// not decide alone that a replica is elected, or that a time was skipped. With `is_periodic` it also asks whether another shard has
+    /// let a standby overtake. A part without rows always consults, because it stands for such rows.
+    #[must_use]
+    pub fn must_consult(&self, now_ms: Timestamp, twin: Twin<'_>, rows: &[u8], is_periodic: bool) -> bool {
+        let applied_ms = now_ms.saturating_add(QUEUE_MS);
+        let is_in_doubt = || {
+            let Some(times) = self.told.election_times(twin.cluster) else { return false };
+            let spans = self.told.is_standby(now_ms, twin).then(|| self.told.election_spans(twin.cluster)).flatten();
+            let is_needed =
+                |spans: Spans| has_sample(rows, |t| times.is_overtaken(applied_ms, t) || spans.is_skipped(t, times.skipped_ms(), now_ms));
+            (is_periodic && times.is_unsettled(now_ms)) || spans.is_some_and(is_needed)
+        };
+        let is_open = || self.told.is_election_vacant(applied_ms, twin.cluster) || is_in_doubt();
+        self.rules_version() >= RulesVersion::V7 && (rows.is_empty() || (is_open() && self.names_replica(twin, rows)))
+    }
+
+    /// Whether a label in `rows` may repeat the name of their sender. A router omits the labels of a series that it has sent before,
+    /// even if this shard has never stored it.
+    fn names_replica(&self, twin: Twin<'_>, rows: &[u8]) -> bool {
+        let head = self.head.read();
+        let labels = |row: Row<'_>| self.labels_of_row(&head, head.slot_of_fp(row.fp128), &row).ok();
+        Rows::new(rows).map_while(Result::ok).map(labels).any(|labels| labels.is_none_or(|labels| repeats_name(&labels, twin.replica)))
+    }
+
+    /// Whether the leader should compare its election with that of the first shard from time to time, for a sender of `rows`.
+    #[must_use]
+    pub fn may_follow(&self, now_ms: Timestamp, twin: Twin<'_>, rows: &[u8]) -> bool {
+        self.rules_version() >= RulesVersion::V7 && (self.told.is_standby(now_ms, twin) || self.names_replica(twin, rows))
+    }
+
+    /// Returns the other shards that may have heard an HA replica.
+    #[must_use]
+    pub fn peers(&self, now_ms: Timestamp) -> BTreeSet<ShardId> {
+        let generations = self.generations();
+        let oldest = generations.iter().rposition(|generation| generation.from_ms <= now_ms.saturating_sub(BACKLOG_MS));
+        let recent = generations.iter().skip(oldest.unwrap_or(0)).filter(|generation| generation.from_ms <= now_ms);
+        recent.flat_map(|generation| &generation.shards).copied().filter(|shard| *shard != self.id).collect()
     }
 
     /// Returns the election of an HA cluster, encoded for another shard.

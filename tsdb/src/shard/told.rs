@@ -5,7 +5,7 @@ use super::locks::RwLock;
 use crate::cold::ColdState;
 use crate::entry::{Limits, RulesVersion, Twin};
 use crate::metadata::Families;
-use crate::state::{ElectionTimes, Elections, KeptSeries, Replicated, Tombstones, covering};
+use crate::state::{ElectionTimes, Elections, KeptSeries, Replicated, Spans, Tombstones, covering};
 use crate::store::Day;
 use model::Timestamp;
 use std::sync::Arc;
@@ -141,6 +141,10 @@ impl Told {
         self.elections.read().times(cluster)
     }
 
+    pub(super) fn election_spans(&self, cluster: &str) -> Option<Spans> {
+        self.elections.read().spans(cluster).cloned()
+    }
+
     pub(super) fn elected_replica(&self, cluster: &str) -> Option<String> {
         self.elections.read().elected_replica(cluster).map(str::to_owned)
     }
@@ -165,6 +169,10 @@ impl Told {
     pub(super) fn would_pass_over(&self, now_ms: Timestamp, twin: Twin<'_>) -> bool {
         let elections = self.elections.read();
         elections.would_pass_over(now_ms, twin) && !elections.needs_standby_samples(twin)
+    }
+
+    pub(super) fn is_standby(&self, now_ms: Timestamp, twin: Twin<'_>) -> bool {
+        self.elections.read().would_pass_over(now_ms, twin)
     }
 
     pub(super) fn known_families(&self) -> Arc<Families> {

@@ -99,7 +99,7 @@ impl Shard {
         Ok(ordinals)
     }
 
-    fn labels_of_row(&self, head: &Head, slot: Option<u32>, row: &Row<'_>) -> Result<Labels, PartError> {
+    pub(super) fn labels_of_row(&self, head: &Head, slot: Option<u32>, row: &Row<'_>) -> Result<Labels, PartError> {
         match slot {
             Some(slot) => Ok(self.labels_in_head(head, slot)),
             None if row.labels.is_empty() => Err(PartError::NeedsLabels),

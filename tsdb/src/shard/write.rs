@@ -18,7 +18,7 @@ use crate::metadata::FamilyMetadata;
 use crate::metrics;
 use crate::record::{Content, Exemplar, Item, Record, Value};
 use crate::shard::locks::RwLockWriteGuard;
-use crate::state::{Replicated, Stored, hour_of, minute_of};
+use crate::state::{Replicated, Spans, Stored, hour_of, minute_of};
 use crate::store::Day;
 use crate::verdict::{FirstError, PartVerdict, Refusal};
 use ha::{HaSender, OfferedSample};
@@ -73,6 +73,8 @@ pub(super) struct Writer<'a> {
     replica: Option<u64>,
     /// Set if some samples may be an exception to `is_taken`.
     ha: Option<HaSender>,
+    /// See [`HaSender::spans`].
+    ha_spans: Option<Spans>,
     gap_change: Option<GapChange>,
     is_scrape: bool,
     /// Whether samples may be out of order within the late window.
@@ -104,6 +106,7 @@ impl<'a> Writer<'a> {
             is_taken,
             replica: None,
             ha: None,
+            ha_spans: None,
             gap_change: None,
             is_scrape: false,
             is_backlog: false,
@@ -126,7 +129,8 @@ impl<'a> Writer<'a> {
     pub(super) fn with_origin(self, state: &Replicated, origin: Origin<'_>, role: HaRole) -> Self {
         let Origin::Twin(twin) = origin else { return Self { is_scrape: origin == Origin::Scrape, ..self } };
         let replica = HaReplica::id(twin.replica, state.map.placement_key);
-        Self { replica: Some(replica), ha: HaSender::of(state, twin, replica, role), ..self }
+        let ha = HaSender::of(state, twin, replica, role);
+        Self { replica: Some(replica), ha, ha_spans: ha.and_then(|sender| sender.spans(state, twin.cluster)), ..self }
     }
 
     /// Sets whether the samples may be out of order within the late window.

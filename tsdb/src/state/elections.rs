@@ -3,11 +3,13 @@
 mod coverage;
 mod inherit;
 mod interval;
+mod spans;
 mod tenure;
 
 pub(crate) use inherit::InheritedElection;
 pub(crate) use interval::Probe;
-pub(crate) use tenure::STEP_MS_MAX;
+pub(crate) use spans::Spans;
+pub(crate) use tenure::{AHEAD_MS_MAX, STEP_MS_MAX};
 
 use crate::entry::{RulesVersion, Twin};
 use crate::error::Corruption;
@@ -15,6 +17,7 @@ use crate::wire::{Reader, put_bytes};
 use coverage::Coverage;
 use interval::ScrapeInterval;
 use model::Timestamp;
+use spans::Span;
 use std::collections::BTreeMap;
 use tenure::Tenure;
 
@@ -24,10 +27,12 @@ pub(crate) const SILENT_MS: i64 = 30_000;
 pub(crate) const SCRAPE_DELAY_MS: i64 = 15_000;
 /// The scrape interval assumed until one is measured: Prometheus's default.
 const ASSUMED_INTERVAL_MS: u32 = 60_000;
+/// An elected replica has skipped time if it continues this much later, and two failover timeouts.
+const SKIPPED_MS_MIN: i64 = 5 * 60_000;
 /// The most clusters with an election, besides those of [`Elections::allow_more`].
 pub(crate) const CLUSTERS_MAX: usize = 500;
 /// The memory of an election without its names. A shard has two copies of it.
-const ELECTION_BYTES: u64 = 240;
+const ELECTION_BYTES: u64 = 360;
 
 /// The senders that are followed, by what they have in common with those that are not.
 #[derive(Clone, Debug, Default)]
@@ -79,6 +84,7 @@ struct Followed {
     interval: ScrapeInterval,
     coverage: Coverage,
     tenure: Tenure,
+    spans: Spans,
 }
 
 /// The times by which the samples of one cluster are deduplicated.
@@ -97,7 +103,16 @@ pub(crate) struct ElectionTimes {
     behind_since_ms: Option<Timestamp>,
 }
 
+fn skipped_ms(timeout_ms: i64) -> i64 {
+    SKIPPED_MS_MIN.max(2 * timeout_ms)
+}
+
 impl ElectionTimes {
+    /// The distance between two samples of a replica beyond which it has skipped time.
+    pub(crate) fn skipped_ms(&self) -> i64 {
+        skipped_ms(self.timeout_ms)
+    }
+
     /// Returns [`Self::failover_ms`] if a scrape of an earlier replica may have ended after `t`.
     #[inline]
     pub(crate) fn failover_near(&self, t: Timestamp) -> Option<Timestamp> {
@@ -113,6 +128,7 @@ impl Followed {
             interval: ScrapeInterval::default(),
             coverage: Coverage::default(),
             tenure: Tenure::default(),
+            spans: Spans::default(),
         }
     }
 
@@ -239,6 +255,24 @@ impl Elections {
         }
     }
 
+    pub(crate) fn spans(&self, cluster: &str) -> Option<&Spans> {
+        self.clusters.get(cluster).map(|followed| &followed.spans)
+    }
+
+    /// Records that the elected replica of `cluster`, whose hash is `replica`, has sent samples at `times_ms`.
+    pub(crate) fn add_spans(&mut self, cluster: &str, replica: u64, times_ms: impl IntoIterator<Item = Timestamp>) {
+        let Some(followed) = self.clusters.get_mut(cluster) else { return };
+        let skipped_ms = skipped_ms(followed.timeout_ms(self.failover));
+        let mut times_ms = times_ms.into_iter().peekable();
+        while let Some(t) = times_ms.next() {
+            let mut span = Span { replica, first_ms: t, last_ms: t };
+            while let Some(t) = times_ms.next_if(|t| t.abs_diff((*t).clamp(span.first_ms, span.last_ms)) <= skipped_ms.unsigned_abs()) {
+                span = Span { replica, first_ms: span.first_ms.min(t), last_ms: span.last_ms.max(t) };
+            }
+            followed.spans.add(span, skipped_ms);
+        }
+    }
+
     /// Assumes that the elected replicas were up to date, when version 5 of the write rules begins.
     pub(crate) fn begin_coverage(&mut self) {
         self.clusters.values_mut().for_each(|followed| followed.coverage.newest_ms = Some(followed.heard_ms));
@@ -256,6 +290,7 @@ impl Elections {
             followed.interval.step_back(now_ms);
             followed.coverage.step_back(now_ms);
             followed.tenure.step_back(now_ms);
+            followed.spans.step_back(now_ms);
         }
     }
 
@@ -293,6 +328,7 @@ impl Elections {
                 own.interval = followed.interval;
                 own.coverage = followed.coverage;
                 own.tenure = followed.tenure;
+                own.spans.0.clone_from(&followed.spans.0);
             }
             // There was no room.
             (None, None) => {}
@@ -306,7 +342,7 @@ impl Elections {
     /// Each as a record of its own: `cluster | replica | heard_ms i64`.
     pub(crate) fn write(&self, mut record: impl FnMut(&[u8])) {
         let mut out = Vec::new();
-        for (cluster, Followed { replica, heard_ms, interval: _, coverage: _, tenure: _ }) in &self.clusters {
+        for (cluster, Followed { replica, heard_ms, interval: _, coverage: _, tenure: _, spans: _ }) in &self.clusters {
             out.clear();
             put_bytes(&mut out, cluster.as_bytes());
             put_bytes(&mut out, replica.as_bytes());

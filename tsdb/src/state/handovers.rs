@@ -4,23 +4,18 @@
 //! ```text
 //! record:   0 | cluster | until_ms zigzag | has deposed u8 | deposed u64?
 //!           1 | gaps n | (series ID n | until_ms - before_ms zigzag | before_ms - after_ms zigzag)*     (of the last handover)
-//!           2 | covered_ms zigzag                                                                     (of the last handover, from version 7 on)
 //! ```
 
 use crate::error::Corruption;
 use crate::wire::{Reader, put_bytes, put_varint, put_zigzag};
 use model::Timestamp;
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
 
 /// A handover takes about 40 bytes for each series of its cluster. Beyond this number, the oldest one ends.
 const PER_CLUSTER_MAX: usize = 4;
 /// The gaps in one record of a checkpoint.
 const RECORD_GAPS: usize = 4096;
-
-/// The gaps that stand for all of a handover.
-const SAMPLED_GAPS: usize = 31;
 
 /// The time between two samples of a series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,21 +39,8 @@ pub(crate) struct Handover {
     deposed: Option<u64>,
     /// The time of the failover. Up to it, the deposed replica continues the series that the successor has not written.
     pub(crate) until_ms: Timestamp,
-    /// Other replicas than those that may fill it cover the time up to this one. `None` before version 7 of the write rules.
-    pub(crate) covered_ms: Option<Timestamp>,
     /// By the ID of each series that the successor has written. Copied on the first change after a checkpoint froze it.
     pub(crate) gaps: Arc<BTreeMap<u32, SeriesGap>>,
-}
-
-impl Handover {
-    /// Returns the time that a standby may fill in a series whose labels name it. The successor has other series, and has typically
-    /// begun them at the end of this range.
-    pub(crate) fn open_ms(&self) -> Range<Timestamp> {
-        let mut firsts_ms: Vec<Timestamp> = self.gaps.values().take(SAMPLED_GAPS).map(|gap| gap.before_ms).collect();
-        firsts_ms.sort_unstable();
-        let start_ms = self.covered_ms.map_or(Timestamp::MIN, |covered_ms| covered_ms.saturating_add(1));
-        start_ms..firsts_ms.get(firsts_ms.len() / 2).map_or(self.until_ms, |first_ms| self.until_ms.min(*first_ms))
-    }
 }
 
 /// The indexes of some handovers of one cluster, newest first.
@@ -70,14 +52,14 @@ pub(crate) struct Handovers(pub(crate) Vec<Handover>);
 
 impl Handovers {
     /// Begins a handover in a shard that has so many `elections`.
-    pub(crate) fn open(&mut self, cluster: &str, deposed: Option<u64>, until_ms: Timestamp, elections: usize) -> &mut Handover {
+    pub(crate) fn open(&mut self, cluster: &str, deposed: Option<u64>, until_ms: Timestamp, elections: usize) {
         let handovers_max = PER_CLUSTER_MAX * elections.max(super::elections::CLUSTERS_MAX);
         let of_cluster = self.0.iter().enumerate().filter(|(_, handover)| *handover.cluster == *cluster);
         let oldest = of_cluster.map(|(at, _)| at).nth_back(PER_CLUSTER_MAX - 1);
         if let Some(at) = oldest.or((self.0.len() >= handovers_max).then_some(0)) {
             self.0.remove(at);
         }
-        self.0.push_mut(Handover { cluster: cluster.into(), deposed, until_ms, covered_ms: None, gaps: Arc::default() })
+        self.0.push(Handover { cluster: cluster.into(), deposed, until_ms, gaps: Arc::default() });
     }
 
     /// The index of the handover to the elected replica of `cluster`.
@@ -102,18 +84,13 @@ impl Handovers {
     }
 
     pub(crate) fn write(&self, mut record: impl FnMut(&[u8])) {
-        for Handover { cluster, deposed, until_ms, covered_ms, gaps } in &self.0 {
+        for Handover { cluster, deposed, until_ms, gaps } in &self.0 {
             let mut out = vec![0];
             put_bytes(&mut out, cluster.as_bytes());
             put_zigzag(&mut out, *until_ms);
             out.push(u8::from(deposed.is_some()));
             out.extend(deposed.iter().flat_map(|deposed| deposed.to_le_bytes()));
             record(&out);
-            if let Some(covered_ms) = covered_ms {
-                out = vec![2];
-                put_zigzag(&mut out, *covered_ms);
-                record(&out);
-            }
             let mut gaps = gaps.iter();
             while gaps.len() > 0 {
                 out = vec![1];
@@ -135,7 +112,7 @@ impl Handovers {
                 let cluster = r.text()?.into();
                 let until_ms = r.zigzag()?;
                 let deposed = if r.u8()? == 0 { None } else { Some(r.u64_le()?) };
-                self.0.push(Handover { cluster, deposed, until_ms, covered_ms: None, gaps: Arc::default() });
+                self.0.push(Handover { cluster, deposed, until_ms, gaps: Arc::default() });
             }
             (1, Some(handover)) => {
                 let gaps = Arc::make_mut(&mut handover.gaps);
@@ -145,7 +122,6 @@ impl Handovers {
                     gaps.insert(sid, SeriesGap { after_ms: before_ms.wrapping_sub(r.zigzag()?), before_ms });
                 }
             }
-            (2, Some(handover)) => handover.covered_ms = Some(r.zigzag()?),
             _ => return Err(Corruption::new("record of an HA handover")),
         }
         Ok(())
@@ -169,8 +145,6 @@ mod tests {
         handovers.open("eu", Some(7), 50, 1);
         Arc::make_mut(&mut handovers.0[0].gaps).insert(9, SeriesGap { after_ms: 40, before_ms: 52 });
         assert_eq!(records(&handovers), [&b"\x00\x02eu\x64\x01\x07\0\0\0\0\0\0\0"[..], &[1, 1, 9, 3, 24]]);
-        handovers.0[0].covered_ms = Some(41);
-        assert_eq!(records(&handovers)[1], [2, 82]);
     }
 
     #[test]
@@ -190,7 +164,7 @@ mod tests {
         #[test]
         fn handovers_round_trip(deposed: Option<u64>, until_ms: i64, after_ms: i64, before_ms: i64, series in 0..10_000u32) {
             let mut handovers = Handovers::default();
-            handovers.open("us", None, 0, 2).covered_ms = Some(after_ms);
+            handovers.open("us", None, 0, 2);
             handovers.open("eu", deposed, until_ms, 2);
             handovers.0[1].gaps = Arc::new((0..series).map(|sid| (sid, SeriesGap { after_ms, before_ms })).collect());
             let mut read = Handovers::default();

@@ -15,6 +15,7 @@
 //!          | 23 destination or unsent sample (see `crate::forward`)   (only after `Forward`)
 //!          | 26 sample times that an HA cluster has covered | 27 series of a standby HA replica (see `kept`)   (only from rules version 5 on)
 //!          | 28 tenure of an elected HA replica | 29 HA handover (see `handovers`)   (only from rules version 6 on)
+//!          | 35 spans of an HA cluster (see `elections::spans`)   (only from feature level 13 on)
 //!          | 30 cold day, upload or garbage (see `cold`)      (only after `ColdBegin`)
 //!          | 31 tombstone and its outcome (see `tombstones`) | 32 end of the days that were once dropped   (only from feature level 12 on)
 //!          | 33 time since which the metadata of families ages   (only from rules version 7 on)
@@ -94,6 +95,8 @@ enum Kind {
     HaTenure = 28,
     /// Likewise.
     HaHandover = 29,
+    /// Written only from feature level 13 on.
+    HaSpans = 35,
     /// Written only after a `ColdBegin` entry: from feature level 9 on.
     Cold = 30,
     /// Written only after an `UndoableDelete` entry: from feature level 12 on.
@@ -210,6 +213,7 @@ impl<F: FnMut(&[u8]) -> Result<(), StoreError>> PageWriter<F> {
         elections.write_intervals(|interval| record(Kind::ScrapeInterval, interval));
         elections.write_coverage(|coverage| record(Kind::HaCoverage, coverage));
         elections.write_tenures(|tenure| record(Kind::HaTenure, tenure));
+        elections.write_spans(|spans| record(Kind::HaSpans, spans));
         handovers.write(|handover| record(Kind::HaHandover, handover));
         kept.write(|series| record(Kind::KeptSeries, series));
         import_elections.write(|elected| record(Kind::ImportElection, elected));
@@ -387,6 +391,7 @@ pub(crate) fn read_page(page: &[u8], into: &mut impl Restored) -> Result<(), Unr
             k if k == Kind::ScrapeInterval as u8 => into.elections().read_interval(&mut r)?,
             k if k == Kind::HaCoverage as u8 => into.elections().read_coverage(&mut r)?,
             k if k == Kind::HaTenure as u8 => into.elections().read_tenure(&mut r)?,
+            k if k == Kind::HaSpans as u8 => into.elections().read_spans(&mut r)?,
             k if k == Kind::HaHandover as u8 => into.handovers().read(&mut r)?,
             k if k == Kind::KeptSeries as u8 => into.kept().read(&mut r)?,
             k if k == Kind::ImportElection as u8 => into.import_elections().read(&mut r)?,

@@ -32,6 +32,8 @@ use tsdb::verdict::PartVerdict;
 
 /// How long the parts of a request are retried before it fails with 503.
 pub const BUDGET: Duration = Duration::from_secs(10);
+/// How long a leader waits for the first shard to hear an HA replica. That one waits up to 3 s for the others.
+const ANNOUNCEMENT_BUDGET: Duration = Duration::from_secs(4);
 const BACKOFF: Backoff = Backoff::doubling(Duration::from_millis(20), Duration::from_millis(500));
 /// How long a part holds the leader's memory at most. A shard that takes longer refuses further parts itself, and must not delay others.
 const CHARGE_TIME_MAX: Duration = Duration::from_secs(2);
@@ -270,13 +272,23 @@ fn write_local(
             if kind.is_import() {
                 return storage::shard::import::submit(node.storage(), &local, part).await.into();
             }
-            if let Err(error) = storage::shard::election::inherit(node.storage(), &local, &part).await {
+            let announce =
+                |first, generation| announce(node, local.workspace.as_str(), ShardWrite::announcing(first, generation, part.twin.clone()));
+            if let Err(error) = storage::shard::election::inherit(node.storage(), &local, &part, announce).await {
                 return Outcome::Unavailable(error.to_string()).into();
             }
             queue_fairly(node, &local, part, kind, pause).await
         };
         let outcome = tokio::time::timeout(left, node.cluster().while_heard(node.cluster().store_id(), outcome)).await;
         outcome.ok().flatten().unwrap_or(Outcome::Unknown.into())
+    })
+}
+
+/// Lets an HA replica stand for election in the shard of `part`, and returns whether that shard has heard it.
+fn announce<'a>(node: &'a IngestHandle, workspace: &'a str, part: ShardWrite) -> BoxFuture<'a, bool> {
+    Box::pin(async move {
+        let outcomes = write(node, workspace, Kind::Write, &[part], Instant::now() + ANNOUNCEMENT_BUDGET).await;
+        matches!(outcomes[..], [PartOutcome::Final(_)])
     })
 }
 

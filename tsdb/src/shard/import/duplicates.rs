@@ -22,11 +22,16 @@ pub(super) struct Times<'a> {
 }
 
 impl Times<'_> {
-    /// Returns the imported timestamps that the stored samples cover, in order.
+    /// As [`Self::covered`], if the timestamps show that the stored samples are of another replica.
     pub(super) fn duplicates(self) -> Vec<Timestamp> {
         if !self.alternate(self.stored, self.imported) && !self.alternate(self.imported, self.stored) {
             return Vec::new();
         }
+        self.covered()
+    }
+
+    /// Returns the imported timestamps that the stored samples cover, in order.
+    pub(super) fn covered(self) -> Vec<Timestamp> {
         self.imported.iter().copied().filter(|t| self.is_covered(*t)).collect()
     }
 

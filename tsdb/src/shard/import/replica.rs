@@ -8,12 +8,10 @@ use crate::head::EncodedPage;
 use crate::import::{BatchSeries, HaReplica};
 use crate::rows::labels_of;
 use crate::shard::apply::Fault;
-use crate::shard::election::{note_backlog, note_repeated};
 use crate::state::{ImportSource, Minutes, Replicated, SeriesOwner, hour_of, minute_of};
 use model::Timestamp;
 use model::replicas::COVERED_MS_MAX;
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,6 +37,15 @@ pub(super) fn is_source_unknown(state: &Replicated, series: &BatchSeries<'_>, si
         || sources.of(sid, hour_of(timestamp_ms)).iter().any(|source| !HaReplica::are_comparable(source.replica, replica))
 }
 
+/// Whether another replica has imported the series `sid` in the hours of a backlog. Stored samples that only touch
+/// the backlog are then no earlier piece of it.
+fn meets_other_replica(state: &Replicated, series: &BatchSeries<'_>, sid: u32) -> bool {
+    let (first_ms, last_ms) = extended(series, COVERED_MS_MAX.cast_signed());
+    let is_other = |source: &ImportSource| replica_of(series).is_some_and(|own| source.replica != own);
+    let is_shared = |hour| state.import_sources.of(sid, hour).iter().any(is_other);
+    series.is_backlog && state.rules_version >= RulesVersion::V7 && (hour_of(first_ms)..=hour_of(last_ms)).any(is_shared)
+}
+
 /// Minutes by the number of their hour.
 pub(super) type Hours = BTreeMap<i64, Minutes>;
 
@@ -49,15 +56,8 @@ pub(super) struct Comparison {
     pub(super) duplicates: Vec<Timestamp>,
     /// The minutes with stored samples that may be from elsewhere.
     pub(super) foreign: Hours,
-    /// Set if an election has decided.
-    pub(super) election: Option<Standing>,
-}
-
-/// How the sender of a backlog stands in the election of its cluster.
-#[derive(Debug)]
-pub(super) enum Standing {
-    Elected { cluster: Box<str> },
-    Standby,
+    /// Whether an election has decided.
+    pub(super) is_by_election: bool,
 }
 
 impl Comparison {
@@ -103,17 +103,22 @@ impl Importer<'_> {
         stored.dedup();
         stored.retain(|t| imported.binary_search(t).is_err());
         let times = Times { imported: &imported, stored: &stored };
-        let is_covered = is_standby(state, series) && times.distance_ms(series.range().0) <= COVERED_MS_MAX;
-        Ok(Comparison { duplicates: if is_covered { imported } else { times.duplicates() }, foreign, election: None })
+        let duplicates = if is_standby(state, series) && times.distance_ms(series.range().0) <= COVERED_MS_MAX {
+            imported
+        } else if meets_other_replica(state, series, sid) {
+            times.covered()
+        } else {
+            times.duplicates()
+        };
+        Ok(Comparison { duplicates, foreign, is_by_election: false })
     }
 
     /// Adds to the duplicates of a backlog whose labels repeat the name of its replica.
     ///
-    /// The other replica may have other series, so the election decides. The elected replica stores what follows the samples of its
-    /// predecessors, and any other the gaps that it may fill.
+    /// The other replica may have other series, so the spans of the election decide. Those of the elected replica grow by its backlog.
     pub(super) fn compare_with_election(
         &mut self,
-        state: &Replicated,
+        state: &mut Replicated,
         series: &BatchSeries<'_>,
         comparison: &mut Comparison,
     ) -> Result<(), Fault> {
@@ -126,15 +131,17 @@ impl Importer<'_> {
         let find = || state.elections.clusters().find(|cluster| HaReplica::cluster_id(cluster, key) == id).map(Box::from);
         let Some(cluster) = self.ha_clusters.entry(id).or_insert_with(find).as_deref() else { return Ok(()) };
         let is_elected = state.elections.elected_replica(cluster).is_some_and(|elected| HaReplica::id(elected, key) == replica);
-        let failover_ms = state.elections.times(cluster).and_then(|times| times.failover_ms);
-        let gaps = state.handovers.deposing(cluster, replica).into_iter().flatten().filter(|_| !is_elected);
-        let gaps: Vec<_> = gaps.map(|at| state.handovers.0[at].open_ms()).collect();
-        let is_own = |t| (is_elected && Some(t) > failover_ms) || gaps.iter().any(|gap| gap.contains(&t));
         let mut times = Vec::new();
         series.pages.iter().try_for_each(|page| self.coder.decode_times(page.times, page.count, &mut times))?;
-        times.retain(|t| !is_own(*t) || comparison.is_duplicate(*t, false));
+        if is_elected && let Some(last_ms) = times.last() {
+            state.elections.add_spans(cluster, replica, times.iter().copied());
+            state.elections.cover(cluster, *last_ms);
+            self.shard.told.elections(state, cluster);
+        }
+        let spans = state.elections.spans(cluster);
+        times.retain(|t| spans.is_some_and(|spans| !spans.is_open(replica, is_elected, *t)) || comparison.is_duplicate(*t, false));
         comparison.duplicates = times;
-        comparison.election = Some(if is_elected { Standing::Elected { cluster: cluster.into() } } else { Standing::Standby });
+        comparison.is_by_election = true;
         Ok(())
     }
 
@@ -167,23 +174,6 @@ impl Importer<'_> {
         let newest_ms = self.shard.with_head(|head| head.line(head.slot_of_sid(sid)?)?.latest_ms());
         if newest_ms == Some(last_ms) && state.kept.owner(sid, replica) != SeriesOwner::Sender {
             Arc::make_mut(&mut state.kept).claim(sid, replica, state.time_ms);
-        }
-    }
-
-    /// Tells the election what the series `sid` has stored of a backlog, if that is from the elected replica.
-    pub(super) fn note_in_election(
-        &self,
-        state: &mut Replicated,
-        comparison: &Comparison,
-        sid: u32,
-        stored_ms: Option<RangeInclusive<Timestamp>>,
-    ) {
-        let Some(Standing::Elected { cluster }) = &comparison.election else { return };
-        if let Some(range_ms) = stored_ms {
-            note_backlog(state, cluster, sid, &range_ms);
-            self.shard.told.elections(state, cluster);
-        } else if !comparison.duplicates.is_empty() {
-            note_repeated(state, cluster);
         }
     }
 

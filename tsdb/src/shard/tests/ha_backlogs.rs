@@ -276,6 +276,28 @@ fn c10_a_late_standby_fills_the_time_before_the_first_sample_of_a_new_cluster() 
     assert_eq!((run.samples(0)[0].value, run.failover_and_gap_s()), (7.0, (None, 15)));
 }
 
+/// The elected replica returns from an outage with a slow link.
+#[test]
+fn c10_a_standby_keeps_the_backlog_that_the_elected_replica_has_yet_to_send() {
+    let results = [RulesVersion::V6, RulesVersion::V7].map(|version| {
+        let mut scenario = HaScenario::new(version);
+        scenario.outages_s.push(100..500);
+        scenario.scrapers[0] = HaScraper { lagging_s: 100..i64::MAX, lag_s: 380, down_s: 560..i64::MAX, ..scenario.scrapers[0].clone() };
+        scenario.run().failover_and_gap_s().1
+    });
+    assert!(results[0] > 300 && results[1] <= 60 + 30, "{results:?}");
+}
+
+#[test]
+fn c10_a_replica_that_stays_behind_holds_back_the_standby_for_at_most_five_minutes() {
+    let mut scenario = HaScenario::new(RulesVersion::V7);
+    scenario.outages_s.push(100..500);
+    scenario.scrapers[0] = HaScraper { lagging_s: 100..i64::MAX, lag_s: 380, ..scenario.scrapers[0].clone() };
+    scenario.end_s = 1400;
+    let (failover_s, gap_s) = scenario.run().failover_and_gap_s();
+    assert!(failover_s.is_some_and(|at_s| at_s <= 500 + 300 + 15) && gap_s == 15, "{failover_s:?}, {gap_s}");
+}
+
 fn period_s(length_s: Range<i64>) -> impl Strategy<Value = Range<i64>> {
     prop_oneof![1 => Just(NEVER), 2 => (60..500i64, length_s).prop_map(|(start_s, length_s)| start_s..start_s + length_s)]
 }

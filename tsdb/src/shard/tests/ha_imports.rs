@@ -37,7 +37,7 @@ fn send(replica: &mut Replica, sender: usize, labels: &Labels, minutes: Range<i6
         let rows: Vec<_> = samples.iter().map(|sample| (labels.clone(), sample.timestamp_ms, sample.value)).collect();
         let (rows, mut builder) = (encode_rows(&rows), EntryBuilder::new(now_ms, 1));
         let input = PartInput { batch_id: replica.log.len() as u128, generation: 1, origin, rows: &rows };
-        let options = PartOptions { counts_pairs_once: true, ..PartOptions::default() };
+        let options = PartOptions { counts_pairs_once: true, is_backlog: !old.is_empty(), ..PartOptions::default() };
         builder.add_part_with(&replica.shard, input, &options, |_, _| Admission::Admit).unwrap();
         let verdict = ApplyResponse::decode(&replica.apply(builder.finish())).unwrap().parts.remove(0);
         assert_eq!((verdict.accepted + verdict.deduplicated) as usize, samples.len(), "{verdict:?}");
@@ -47,7 +47,7 @@ fn send(replica: &mut Replica, sender: usize, labels: &Labels, minutes: Range<i6
             write(replica, &[]);
         }
         let mark = HaReplica { cluster: Some(HaReplica::cluster_id("eu", KEY)), replica: HaReplica::id(REPLICAS[sender], KEY) };
-        let run = (labels.clone(), old.into_iter().map(Record::float).collect());
+        let run = (labels.clone(), old.iter().copied().map(Record::float).collect());
         for entry in imports_by(BatchWriter::for_backlog, now_ms, replica.log.len() as u128, Some(mark), &[run]) {
             replica.apply(entry);
         }
@@ -55,6 +55,30 @@ fn send(replica: &mut Replica, sender: usize, labels: &Labels, minutes: Range<i6
     if !live.is_empty() {
         write(replica, &live);
     }
+}
+
+/// Both replicas scrape the pod of the first, so its name is in a series that they have in common.
+fn assert_shared_series_is_stored_once(elected: usize, turns: Vec<(usize, i64)>) {
+    let (mut replica, labels) = (with_defaults(), named(0));
+    (0..20).for_each(|minute| send(&mut replica, elected, &labels, minute..minute + 1, T0 + minute * MINUTE_MS + 1000));
+    let (mut next, mut now_ms) = ([20; 2], T0 + RETURN * MINUTE_MS);
+    while replica.shard.wants_tick(now_ms) {
+        let applied_ms = replica.shard.replicated.lock().time_ms;
+        replica.apply(entry::tick(applied_ms + 2000));
+    }
+    for (sender, minutes) in turns.into_iter().chain([(0, 20), (1, 20)].repeat(18)) {
+        let end = (next[sender] + minutes).min(RETURN + 1);
+        send(&mut replica, sender, &labels, next[sender]..end, now_ms);
+        (next[sender], now_ms) = (end, now_ms + 500);
+    }
+    let minutes: Vec<_> = replica.contents(&[])[&labels.to_string()].iter().map(|(t, _)| (t - T0) / MINUTE_MS).collect();
+    assert!(minutes.windows(2).all(|pair| pair[1] - pair[0] <= 3), "{minutes:?}");
+    assert!((RETURN - 6..=RETURN + 3).contains(&(minutes.len() as i64)), "{minutes:?}");
+}
+
+#[test]
+fn c10_backlogs_that_overlap_by_one_scrape_in_each_request_store_it_once() {
+    assert_shared_series_is_stored_once(0, vec![(1, 12), (1, 7)]);
 }
 
 proptest! {
@@ -114,23 +138,8 @@ proptest! {
         prop_assert_eq!(replica.full_replay().contents(&[]), contents);
     }
 
-    /// Both replicas scrape the pod of the first, so its name is in a series that they have in common.
     #[test]
     fn c10_a_series_that_names_a_replica_by_chance_is_stored_once_and_whole(elected in 0..2usize, turns in vec((0..2usize, 1..40i64), 0..60)) {
-        let (mut replica, labels) = (with_defaults(), named(0));
-        (0..20).for_each(|minute| send(&mut replica, elected, &labels, minute..minute + 1, T0 + minute * MINUTE_MS + 1000));
-        let (mut next, mut now_ms) = ([20; 2], T0 + RETURN * MINUTE_MS);
-        while replica.shard.wants_tick(now_ms) {
-            let applied_ms = replica.shard.replicated.lock().time_ms;
-            replica.apply(entry::tick(applied_ms + 2000));
-        }
-        for (sender, minutes) in turns.into_iter().chain([(0, 20), (1, 20)].repeat(18)) {
-            let end = (next[sender] + minutes).min(RETURN + 1);
-            send(&mut replica, sender, &labels, next[sender]..end, now_ms);
-            (next[sender], now_ms) = (end, now_ms + 500);
-        }
-        let minutes: Vec<_> = replica.contents(&[])[&labels.to_string()].iter().map(|(t, _)| (t - T0) / MINUTE_MS).collect();
-        prop_assert!(minutes.windows(2).all(|pair| pair[1] - pair[0] <= 3), "{minutes:?}");
-        prop_assert!((RETURN - 6..=RETURN + 3).contains(&(minutes.len() as i64)), "{minutes:?}");
+        assert_shared_series_is_stored_once(elected, turns);
     }
 }

@@ -12,7 +12,7 @@ use crate::record::Content;
 use crate::rows::labels_of;
 use crate::shard::apply::Fault;
 use crate::shard::judge::Newest;
-use crate::state::{ElectionTimes, HandoverIndexes, Replicated, SeriesOwner, places};
+use crate::state::{ElectionTimes, HandoverIndexes, Replicated, SeriesOwner, Spans, places};
 use model::{Labels, Timestamp};
 use std::sync::Arc;
 
@@ -36,9 +36,6 @@ pub(super) struct HaSender {
     pub(super) handover: Option<usize>,
     /// The handovers whose gaps the sender may fill.
     pub(super) deposed_by: HandoverIndexes,
-    /// Another replica covers the time before the first of these, and from the second on.
-    own_from_ms: Timestamp,
-    own_before_ms: Timestamp,
 }
 
 /// A sample that a series may take.
@@ -60,23 +57,19 @@ impl HaSender {
             HaRole::Standby => state.kept.has_owner(replica) || deposed_by[0].is_some(),
             HaRole::Claiming => state.kept.is_enabled(),
         };
-        if !is_examined {
-            return None;
-        }
-        let own_ms = match (role, times.failover_ms, handover) {
-            _ if state.rules_version < RulesVersion::V7 => Timestamp::MIN..Timestamp::MAX,
-            // A target can have old timestamps, so this ends when the sender has passed its predecessor.
-            (HaRole::Elected, Some(ms), _) if times.progress_ms <= Some(ms) => ms.saturating_add(1)..Timestamp::MAX,
-            (HaRole::Standby, _, Some(at)) => state.handovers.0[at].open_ms(),
-            _ => Timestamp::MIN..Timestamp::MAX,
-        };
-        Some(Self { replica, role, times, handover, deposed_by, own_from_ms: own_ms.start, own_before_ms: own_ms.end })
+        is_examined.then_some(Self { replica, role, times, handover, deposed_by })
     }
 
-    /// Whether another replica covers `t` with a series of its own, because a label names each replica.
-    fn repeats(&self, state: &Replicated, t: Timestamp, labels: impl FnOnce() -> Option<Labels>) -> bool {
-        let is_named = |labels: Labels| HaReplica::is_named_in(&labels, self.replica, state.map.placement_key);
-        !(self.own_from_ms..self.own_before_ms).contains(&t) && labels().is_some_and(is_named)
+    /// Returns the spans that limit the series whose labels name the sender.
+    pub(super) fn spans(&self, state: &Replicated, cluster: &str) -> Option<Spans> {
+        let ElectionTimes { progress_ms, failover_ms, timeout_ms, .. } = self.times;
+        let is_limited = match self.role {
+            // A target can have old timestamps, so this ends when the sender is current and has passed its predecessor.
+            HaRole::Elected => progress_ms <= failover_ms.max(Some(state.time_ms.saturating_sub(timeout_ms))),
+            HaRole::Standby => true,
+            HaRole::Claiming => false,
+        };
+        state.elections.spans(cluster).filter(|_| is_limited && state.rules_version >= RulesVersion::V7).cloned()
     }
 
     /// Whether a sample conflicts with the `newest` of its series, which another replica has sent.
@@ -95,6 +88,13 @@ impl HaSender {
 }
 
 impl Writer<'_> {
+    /// Whether another replica covers `t` with a series of its own, because a label names each replica.
+    fn repeats(&self, state: &Replicated, sender: &HaSender, t: Timestamp, labels: impl FnOnce() -> Option<Labels>) -> bool {
+        let is_named = |labels: Labels| HaReplica::is_named_in(&labels, sender.replica, state.map.placement_key);
+        let is_closed = |spans: &Spans| !spans.is_open(sender.replica, sender.role == HaRole::Elected, t);
+        self.ha_spans.as_ref().is_some_and(is_closed) && labels().is_some_and(is_named)
+    }
+
     /// Whether all rows of the part are meant to be stored.
     #[inline]
     pub(super) fn takes_rows(&self) -> bool {
@@ -122,7 +122,7 @@ impl Writer<'_> {
         let t = sample.timestamp_ms;
         let owner = state.kept.owner(series.sid, sender.replica);
         let offer = SeriesOffer { head, slot, sid: series.sid, placement: series.placement, owner, newest, sample };
-        if owner != SeriesOwner::Sender && sender.repeats(state, t, || Some(self.shard.labels_of_series(series))) {
+        if owner != SeriesOwner::Sender && self.repeats(state, &sender, t, || Some(self.shard.labels_of_series(series))) {
             return Ok(self.count_deduplicated(true, sample.content));
         }
         // The series of a standby have gaps too, from version 7 of the write rules on.
@@ -165,7 +165,7 @@ impl Writer<'_> {
     pub(super) fn deduplicates_first(&mut self, state: &Replicated, created: Created<'_>, sample: OfferedSample) -> bool {
         let Some(sender) = self.ha else { return false };
         let t = sample.timestamp_ms;
-        let is_covered = sender.repeats(state, t, || labels_of(created.labels).ok())
+        let is_covered = self.repeats(state, &sender, t, || labels_of(created.labels).ok())
             || !self.may_begin_series(state, sender, created.placement, t)
             || self.is_covered_elsewhere(state, created.placement, t);
         self.count_deduplicated(is_covered, sample.content)

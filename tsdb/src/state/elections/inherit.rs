@@ -1,10 +1,11 @@
-//! Passes the election of an HA cluster from one shard to another, so that a resharding changes no replica.
+//! Passes the election of an HA cluster from one shard to another, so that they follow the same replica.
 //!
 //! ```text
-//! election: replica | heard_ms i64 | interval | coverage | tenure?      (the last only from version 6 of the write rules on)
+//! election: replica | heard_ms i64 | interval | coverage | tenure? | spans?      (from versions 6 and 7 of the write rules on)
 //! ```
 
-use super::{Coverage, Elections, Followed, ScrapeInterval, Tenure};
+use super::{Coverage, Elections, Followed, ScrapeInterval, Spans, Tenure, skipped_ms};
+use crate::entry::RulesVersion;
 use crate::error::Corruption;
 use crate::wire::{Reader, put_bytes};
 use model::Timestamp;
@@ -22,8 +23,9 @@ impl InheritedElection {
         let interval = ScrapeInterval::read(&mut r)?;
         let coverage = Coverage::read(&mut r)?;
         let tenure = if r.rest().is_empty() { Tenure::default() } else { Tenure::read(&mut r)? };
+        let spans = if r.rest().is_empty() { Spans::default() } else { Spans::read(&mut r)? };
         r.end()?;
-        Ok(Self(Followed { replica, heard_ms, interval, coverage, tenure }))
+        Ok(Self(Followed { replica, heard_ms, interval, coverage, tenure, spans }))
     }
 
     pub(crate) fn replica(&self) -> &str {
@@ -35,23 +37,26 @@ impl InheritedElection {
         self.0.coverage.newest_ms
     }
 
-    /// Whether `replica` is elected, has been heard after `heard_after_ms`, and is not behind.
-    pub(crate) fn is_held_by(&self, replica: &str, heard_after_ms: Timestamp) -> bool {
-        *self.0.replica == *replica && self.0.heard_ms > heard_after_ms && self.0.tenure.behind_since_ms.is_none()
+    /// Whether the elected replica has been heard after `heard_after_ms`, and is not behind.
+    pub(crate) fn is_held(&self, heard_after_ms: Timestamp) -> bool {
+        self.0.heard_ms > heard_after_ms && self.0.tenure.behind_since_ms.is_none()
     }
 }
 
 impl Elections {
     /// Encodes the election of `cluster` for another shard.
     pub(crate) fn export(&self, cluster: &str) -> Option<Vec<u8>> {
-        let Followed { replica, heard_ms, interval, coverage, tenure } = self.clusters.get(cluster)?;
+        let Followed { replica, heard_ms, interval, coverage, tenure, spans } = self.clusters.get(cluster)?;
         let mut out = Vec::new();
         put_bytes(&mut out, replica.as_bytes());
         out.extend_from_slice(&heard_ms.to_le_bytes());
         interval.write(&mut out);
         coverage.write(&mut out);
-        if *tenure != Tenure::default() {
+        if *tenure != Tenure::default() || !spans.0.is_empty() {
             tenure.write(&mut out);
+        }
+        if !spans.0.is_empty() {
+            spans.write(&mut out);
         }
         Some(out)
     }
@@ -64,8 +69,16 @@ impl Elections {
         }
     }
 
-    /// Adopts the election of another shard, unless this shard has an active replica or has heard its own one later.
-    pub(crate) fn inherit(&mut self, now_ms: Timestamp, cluster: &str, InheritedElection(mut other): InheritedElection) {
+    /// Adopts the election of another shard, unless this shard has an active replica or has heard its own one later. From version 7 of the
+    /// write rules on, a replica that has stayed behind also yields to one that is current.
+    pub(crate) fn inherit(
+        &mut self,
+        now_ms: Timestamp,
+        cluster: &str,
+        InheritedElection(mut other): InheritedElection,
+        version: RulesVersion,
+    ) {
+        other.spans.step_back(now_ms);
         other.heard_ms = other.heard_ms.min(now_ms);
         let Some(own) = self.clusters.get_mut(cluster) else {
             if self.make_room(now_ms) {
@@ -73,14 +86,19 @@ impl Elections {
             }
             return;
         };
+        let skipped_ms = skipped_ms(own.timeout_ms(self.failover));
+        other.spans.0.iter().for_each(|span| own.spans.add(*span, skipped_ms));
+        other.spans.clone_from(&own.spans);
+        let is_current = other.tenure.behind_since_ms.is_none() && !other.is_silent(now_ms, self.failover);
+        let is_overtaken = version >= RulesVersion::V7 && is_current && own.tenure.has_stayed_behind(now_ms);
         if own.replica == other.replica {
             if other.heard_ms > own.heard_ms {
                 own.heard_ms = other.heard_ms;
                 own.tenure = Tenure { began_ms: own.tenure.began_ms, ..other.tenure };
             }
-        } else if own.is_silent(now_ms, self.failover) {
+        } else if is_overtaken || own.is_silent(now_ms, self.failover) {
             // The replica that loses may have written samples in either shard.
-            if other.heard_ms > own.heard_ms {
+            if is_overtaken || other.heard_ms > own.heard_ms {
                 std::mem::swap(own, &mut other);
             }
             other.coverage.fail_over();

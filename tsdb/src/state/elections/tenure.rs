@@ -10,6 +10,7 @@ use crate::error::Corruption;
 use crate::wire::{Reader, put_bytes, put_varint, put_zigzag};
 use model::Timestamp;
 use model::planted::{self, Bug};
+use std::ops::Range;
 
 /// The interval of entries while an elected replica is overdue. An outage counts as this much silence, so repeated ones end the wait too.
 const TICK_MS: i64 = 2000;
@@ -17,6 +18,10 @@ const TICK_MS: i64 = 2000;
 pub(crate) const STEP_MS_MAX: i64 = 6000;
 /// A replica is behind if its newest sample is this many failover timeouts old when it is heard.
 const BEHIND_TIMEOUTS: i64 = 2;
+/// How far the backlog of a standby may be ahead of that of the elected replica. Their scrapes are up to an interval apart.
+pub(crate) const AHEAD_MS_MAX: i64 = 60_000;
+/// How long a standby waits for an elected replica that is behind. After that it may catch up, so that it can take over.
+const CATCH_UP_MS_MAX: i64 = 5 * 60_000;
 
 /// The record of the elected replica of a cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,6 +35,10 @@ pub(super) struct Tenure {
 }
 
 impl Tenure {
+    pub(super) fn has_stayed_behind(&self, now_ms: Timestamp) -> bool {
+        self.behind_since_ms.is_some_and(|since_ms| now_ms.saturating_sub(since_ms) >= SCRAPE_DELAY_MS)
+    }
+
     pub(super) fn step_back(&mut self, now_ms: Timestamp) {
         self.excused_ms = 0;
         self.behind_since_ms = self.behind_since_ms.min(Some(now_ms));
@@ -55,8 +64,25 @@ impl Tenure {
 impl ElectionTimes {
     /// Whether a standby whose newest sample is at `newest_ms` replaces the elected replica, because that has stayed behind.
     pub(crate) fn is_overtaken(&self, now_ms: Timestamp, newest_ms: Timestamp) -> bool {
-        let has_stayed_behind = self.behind_since_ms.is_some_and(|since_ms| now_ms.saturating_sub(since_ms) >= SCRAPE_DELAY_MS);
-        has_stayed_behind && now_ms.saturating_sub(newest_ms) <= self.timeout_ms
+        self.has_stayed_behind(now_ms) && now_ms.saturating_sub(newest_ms) <= self.timeout_ms
+    }
+
+    /// Returns the old sample times that the elected replica has yet to send, while a standby must keep them.
+    pub(crate) fn awaited_ms(&self, now_ms: Timestamp) -> Option<Range<Timestamp>> {
+        let from_ms = self.progress_ms.map_or(Timestamp::MIN, |ms| ms.saturating_add(AHEAD_MS_MAX + 1));
+        let awaited_ms = from_ms..now_ms.saturating_sub(BEHIND_TIMEOUTS * self.timeout_ms);
+        let is_catching_up = self.behind_since_ms.is_none_or(|since_ms| now_ms.saturating_sub(since_ms) < CATCH_UP_MS_MAX);
+        (is_catching_up && !awaited_ms.is_empty()).then_some(awaited_ms)
+    }
+
+    /// Whether a standby may have overtaken the elected replica in some shards only.
+    pub(crate) fn is_unsettled(&self, now_ms: Timestamp) -> bool {
+        let is_new = self.failover_ms.is_some() && self.began_ms > Some(now_ms.saturating_sub(2 * self.timeout_ms));
+        is_new || self.has_stayed_behind(now_ms)
+    }
+
+    fn has_stayed_behind(&self, now_ms: Timestamp) -> bool {
+        Tenure { behind_since_ms: self.behind_since_ms, ..Tenure::default() }.has_stayed_behind(now_ms)
     }
 }
 

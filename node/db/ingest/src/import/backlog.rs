@@ -7,7 +7,6 @@ use crate::IngestHandle;
 use crate::route::Kind;
 use crate::split::ShardWrite;
 use base::scope::Scope;
-use bytes::Bytes;
 use cluster::view::Workspace;
 use futures::future::BoxFuture;
 use model::Timestamp;
@@ -118,7 +117,7 @@ impl Backlog {
             let mut labels = Rows::new(&part.rows).flatten().flat_map(|row| labels_of(row.labels));
             if labels.any(|labels| repeats_name(&labels, &twin.replica)) {
                 let own = named.entry(Arc::clone(twin)).or_default();
-                own.parts.push(ShardWrite { rows: Bytes::new(), row_count: 0, sample_count: 0, follows: false, ..part.clone() });
+                own.parts.push(ShardWrite::announcing(part.shard, part.generation, part.twin.clone()));
                 for row in Rows::new(&part.rows) {
                     own.newest_ms = self.selection.records_of(&row?)?.iter().map(|record| record.timestamp_ms).max().max(own.newest_ms);
                 }

@@ -38,6 +38,13 @@ pub struct ShardWrite {
     pub twin: Option<Arc<Twin>>,
 }
 
+impl ShardWrite {
+    /// Returns a part without rows, by which a shard hears an HA replica.
+    pub(crate) fn announcing(shard: ShardId, generation: u64, twin: Option<Arc<Twin>>) -> Self {
+        Self { shard, generation, follows: false, rows: Bytes::new(), row_count: 0, sample_count: 0, twin }
+    }
+}
+
 /// A part under construction.
 #[derive(Debug)]
 struct OpenPart {

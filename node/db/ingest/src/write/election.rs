@@ -6,10 +6,11 @@ use crate::import::Backlog;
 use crate::split::ShardWrite;
 use crate::verdict::Rejections;
 use model::ShardId;
+use std::sync::Arc;
 use storage::shard::election::is_ahead;
 
 impl WriteContext<'_> {
-    /// The first shard hears each replica before the others, which adopt its election.
+    /// The first shard hears each replica before the others. It gathers their elections, and they adopt the result.
     ///
     /// A standby gets a temporary error while it is ahead of the elected replica, because it could not fill that time after a failover.
     /// The elected replica either gets there, or falls silent and is replaced.
@@ -20,9 +21,9 @@ impl WriteContext<'_> {
         let failed = |error: &dyn ToString| UnavailableCause::Election(error.to_string());
         let named = self.node.writes().run(move || backlog.named_replicas()).await?.map_err(|error| failed(&error))?;
         for (twin, mut announcement) in named {
-            let Some((current, any)) = current.zip(announcement.parts.first()) else { continue };
+            let Some(current) = current else { continue };
             let Some(shard) = current.shards.first().copied().map(ShardId) else { continue };
-            let first = [ShardWrite { shard, generation: current.generation, ..any.clone() }];
+            let first = [ShardWrite::announcing(shard, current.generation, Some(Arc::clone(&twin)))];
             let shards = announcement.parts.iter().map(|part| part.shard).collect();
             announcement.parts.retain(|part| part.shard != shard);
             for parts in [&first[..], &announcement.parts] {

@@ -6,7 +6,7 @@ use super::twin::Twin;
 use crate::StorageHandle;
 use crate::admin::{self, AdminError};
 use futures::future::{BoxFuture, join_all, try_join_all};
-use model::{ShardId, Timestamp};
+use model::{Generation, ShardId, Timestamp};
 use parking_lot::Mutex;
 use raft::ProposeError;
 use std::collections::BTreeSet;
@@ -14,21 +14,21 @@ use std::sync::Arc;
 use tsdb::error::Corruption;
 use tsdb::shard::{ElectionSources, is_ahead_of_elected};
 
-/// How often a leader asks the first shard about each standby.
+/// How often a leader asks the first shard about each replica.
 const COMPARISON_MS: i64 = 15_000;
 
-/// The standbys that a leader has asked about in the current period.
+/// The replicas that a leader has asked about in the current period.
 #[derive(Debug, Default)]
-pub(super) struct ComparedStandbys(Mutex<(i64, BTreeSet<Arc<Twin>>)>);
+pub(super) struct ComparedReplicas(Mutex<(i64, BTreeSet<Arc<Twin>>)>);
 
-impl ComparedStandbys {
-    /// Adds a standby, and returns whether it is new.
+impl ComparedReplicas {
+    /// Adds a replica, and returns whether it is new.
     fn insert(&self, now_ms: Timestamp, twin: &Arc<Twin>) -> bool {
-        let (period, standbys) = &mut *self.0.lock();
+        let (period, replicas) = &mut *self.0.lock();
         if std::mem::replace(period, now_ms / COMPARISON_MS) != *period {
-            standbys.clear();
+            replicas.clear();
         }
-        standbys.insert(Arc::clone(twin))
+        replicas.insert(Arc::clone(twin))
     }
 }
 
@@ -49,12 +49,19 @@ pub enum InheritError {
     Propose(#[from] ProposeError),
 }
 
-/// Copies the elections of other shards into the log, if `part` could otherwise start an election of its own. Call it before the part is
-/// queued.
+/// Copies the elections of other shards into the log, if this one cannot judge `part` alone. Call it before the part is queued.
+///
+/// `announce` writes a part without rows from the same sender to the first shard with its generation, and returns whether it was applied.
+/// That shard then asks all others. So one of two replicas that begin at once is a standby before its rows are judged, in any shard.
 ///
 /// # Errors
 /// See [`InheritError`].
-pub async fn inherit(node: &Arc<StorageHandle>, local: &Arc<LocalShard>, part: &QueuedWrite) -> Result<(), InheritError> {
+pub async fn inherit<'a>(
+    node: &Arc<StorageHandle>,
+    local: &Arc<LocalShard>,
+    part: &QueuedWrite,
+    announce: impl FnOnce(ShardId, u64) -> BoxFuture<'a, bool>,
+) -> Result<(), InheritError> {
     let Some(twin) = part.twin.as_ref().filter(|_| local.group.is_leader() && !node.cluster().disk_state().is_full()) else {
         return Ok(());
     };
@@ -64,8 +71,24 @@ pub async fn inherit(node: &Arc<StorageHandle>, local: &Arc<LocalShard>, part: &
             .is_some_and(|workspace| workspace.record.generations.len() == 1 && workspace.record.current_shards().contains(&local.id.0));
         return if is_first { Ok(()) } else { Err(InheritError::NoMap) };
     }
-    follow_first_shard(node, local, twin);
-    let sources = local.shard.election_sources(node.cluster().time().latest(), twin.borrowed(), part.generation, &part.rows);
+    let (now_ms, generations) = (node.cluster().time().latest(), local.shard.generations());
+    let current = generations.iter().rfind(|generation| generation.from_ms <= now_ms);
+    let mut sources = local.shard.election_sources(now_ms, twin.borrowed(), part.generation, &part.rows);
+    if let Some(Generation { generation, shards, .. }) = current
+        && let Some(&first) = shards.first()
+    {
+        let is_periodic = !part.rows.is_empty() && local.compared_replicas.insert(now_ms, twin);
+        if is_periodic && first != local.id && local.shard.may_follow(now_ms, twin.borrowed(), &part.rows) {
+            follow_first_shard(node, local, twin, first);
+        }
+        if local.shard.must_consult(now_ms, twin.borrowed(), &part.rows, is_periodic) {
+            // A part without rows has come to the first shard before any other.
+            let has_first_heard = if part.rows.is_empty() { first != local.id } else { announce(first, *generation).await };
+            let mut peers = local.shard.peers(now_ms);
+            peers.retain(|peer| (*peer == first) == has_first_heard && !sources.shards.contains(peer));
+            sources.shards.splice(..0, peers);
+        }
+    }
     if sources.shards.is_empty() {
         return Ok(());
     }
@@ -87,26 +110,19 @@ pub async fn is_ahead(
     Ok(is_ahead_of_elected(&elections.into_iter().flatten().collect::<Vec<_>>(), &twin.replica, newest_ms))
 }
 
-/// Elects a standby in the background if the first shard of the workspace has elected it. No write waits for that shard.
-fn follow_first_shard(node: &Arc<StorageHandle>, local: &Arc<LocalShard>, twin: &Arc<Twin>) {
-    let now_ms = node.cluster().time().latest();
-    let generations = local.shard.generations();
-    let current = generations.iter().rfind(|generation| generation.from_ms <= now_ms);
-    let Some(&first) = current.and_then(|current| current.shards.first()).filter(|first| **first != local.id) else { return };
-    if local.shard.may_follow(now_ms, twin.borrowed()) && local.compared_standbys.insert(now_ms, twin) {
-        let (handle, local, twin) = (Arc::clone(node), Arc::clone(local), Arc::clone(twin));
-        node.cluster().tasks().spawn("comparison of HA elections", async move {
-            if let Err(error) = follow(&handle, &local, &twin, first).await {
-                tracing::debug!(shard = %local.id, %error, "an HA election was not compared with that of the first shard");
-            }
-        });
-    }
+/// Elects the replica of the first shard of the workspace in the background. No write waits for that shard.
+fn follow_first_shard(node: &Arc<StorageHandle>, local: &Arc<LocalShard>, twin: &Arc<Twin>, first: ShardId) {
+    let (handle, local, twin) = (Arc::clone(node), Arc::clone(local), Arc::clone(twin));
+    node.cluster().tasks().spawn("comparison of HA elections", async move {
+        if let Err(error) = follow(&handle, &local, &twin, first).await {
+            tracing::debug!(shard = %local.id, %error, "an HA election was not compared with that of the first shard");
+        }
+    });
 }
 
 async fn follow(node: &Arc<StorageHandle>, local: &LocalShard, twin: &Twin, first: ShardId) -> Result<(), InheritError> {
     let election = admin::ha_election(node, local.workspace.as_str(), first, &twin.cluster).await?;
-    if let Some(entry) = election.and_then(|election| local.shard.follow_entry(node.cluster().time().latest(), twin.borrowed(), &election))
-    {
+    if let Some(entry) = election.and_then(|election| local.shard.follow_entry(node.cluster().time().latest(), &twin.cluster, &election)) {
         local.group.propose(entry, Some(local.group.status().term)).await?;
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! The replicas that are open on this node.
 
 use super::allowance::Allowance;
-use super::election::ComparedStandbys;
+use super::election::ComparedReplicas;
 use super::runner::WriteQueue;
 use super::scrubber::Suspicion;
 use crate::cold::ShardWork;
@@ -32,7 +32,7 @@ pub struct LocalShard {
     pub queue: WriteQueue,
     /// Where imported batches wait to be proposed, behind `queue`.
     pub(super) imports: WriteQueue,
-    pub(super) compared_standbys: ComparedStandbys,
+    pub(super) compared_replicas: ComparedReplicas,
     /// What it is to have of its workspace's limits of series.
     pub desk: Desk,
     /// The memory that the shard has for new series.
@@ -59,7 +59,7 @@ impl LocalShard {
             group,
             queue,
             imports: WriteQueue::default(),
-            compared_standbys: ComparedStandbys::default(),
+            compared_replicas: ComparedReplicas::default(),
             desk: Desk::default(),
             allowance: Allowance::default(),
             suspicion: Suspicion::new(id),

@@ -276,7 +276,7 @@ impl Runner {
             let origin = part.twin.as_deref().map_or(if is_scrape { Origin::Scrape } else { Origin::RemoteWrite }, Twin::origin);
             let input = PartInput { batch_id: part.batch_id, generation: part.generation, origin, rows: &part.rows };
             if self.local.shard.postpones(now_ms, input) {
-                reply.send(Outcome::Unavailable("the elected HA replica has not returned from an outage yet".to_owned()));
+                reply.send(Outcome::Unavailable("the elected HA replica has not sent this backlog yet".to_owned()));
                 continue;
             }
             self.eviction.note_write(&part.rows, now_ms);

@@ -92,11 +92,12 @@ impl HaWorkspace {
         }
     }
 
-    /// Lets each shard elect `replica` if the first shard has, as its leader does after a write of a standby.
+    /// Lets each shard in which `replica` is a standby follow the first shard, as its leader does after a write of it.
     pub(super) fn follow_first_shard(&mut self, replica: &str, now_ms: i64) {
         let Some(election) = self.shards[0].election("eu") else { return };
+        let twin = Twin { cluster: "eu", replica };
         for shard in self.shards.clone() {
-            if let Some(entry) = shard.follow_entry(now_ms, Twin { cluster: "eu", replica }, &election) {
+            if let Some(entry) = shard.follow_entry(now_ms, "eu", &election).filter(|_| shard.may_follow(now_ms, twin, &[])) {
                 self.apply(&shard, &entry);
             }
         }
