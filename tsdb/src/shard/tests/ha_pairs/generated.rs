@@ -89,6 +89,7 @@ proptest! {
         requests.sort_by_key(|request| request.arrival_ms);
         for (at, Request { arrival_ms, replica, numbers, sample }) in requests.into_iter().enumerate() {
             workspace.write(REPLICAS[replica], arrival_ms, numbers, sample);
+            workspace.follow_first_shard(REPLICAS[replica], arrival_ms);
             if at == checkpoint_at {
                 workspace.restore_from_checkpoints();
             }
