@@ -193,7 +193,9 @@ class Site:
         self.use("default", self.args.pods)
         self.use(guest, GUEST_PODS)
         if len(self.guests) > GUEST_WORKSPACES:
-            self.request(f"/workspaces/{self.guests.popleft()}", method="DELETE")
+            oldest = self.guests.popleft()
+            self.request(f"/workspaces/{oldest}", method="DELETE")
+            self.request(f"/cluster/workspaces/{oldest}/undo/1", method="DELETE")
         self.query(f"sum by (namespace) (increase(container_metric_3_total[{RETENTION_DAYS}d]))")
         time.sleep(max(0, started + self.args.step_seconds - time.monotonic()))
 

@@ -280,6 +280,8 @@ fn inspect_all(
     let (mut groups, mut copies) = (Vec::new(), Vec::new());
     for known in db.shards() {
         let copy = match remains::inspect(engine, db, &keys.seal, store, &known) {
+            // It must keep its membership, which the meta group still lists. After an undo, `ctl recover` continues it.
+            _ if meta.hidden_shard(known.shard).is_some() => None,
             // Its workspace was deleted, and the key with it: what is left of it goes with the next start.
             Err(_) if known.shard != ShardId::META && meta.record(known.shard).is_none() => None,
             copy => copy.map_err(|source| RecoverError::Unreadable { shard: known.shard, source: Box::new(source) })?,

@@ -8,6 +8,7 @@ pub(crate) mod ceilings_api;
 pub mod cluster_api;
 pub(crate) mod cold_api;
 pub mod debug_api;
+pub(crate) mod deletions_api;
 pub mod digest_api;
 pub(crate) mod forwarding_api;
 pub mod health;

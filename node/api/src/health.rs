@@ -85,7 +85,8 @@ pub fn missing(node: &ApiHandle) -> Option<String> {
 
 impl LocalReplicas for ApiHandle {
     fn halted(&self) -> Option<String> {
-        self.cluster().groups().halted().first().map(ToString::to_string)
+        let meta = self.cluster().meta().get();
+        self.cluster().groups().halted().iter().find(|halted| meta.hidden_shard(halted.shard).is_none()).map(ToString::to_string)
     }
 
     fn shard(&self, shard: ShardId) -> Option<ShardProgress> {

@@ -224,7 +224,7 @@ const fn cluster(methods: MethodFilter, path: &'static str, action: Action, endp
     row(methods, path, action, WorkspaceSource::None, Endpoint::Cluster(endpoint))
 }
 
-static OTHERS: [Route; 32] = [
+static OTHERS: [Route; 35] = [
     row(MethodFilter::GET, "/admin/queries", Action::ListAllQueries, WorkspaceSource::None, Endpoint::AllQueries),
     row(MethodFilter::POST, "/admin/queries/{id}/cancel", Action::CancelAnyQuery, WorkspaceSource::None, Endpoint::CancelAnyQuery),
     cluster(MethodFilter::GET, "/cluster/status", Action::ReadCluster, ClusterEndpoint::ClusterStatus),
@@ -252,6 +252,9 @@ static OTHERS: [Route; 32] = [
     cluster(MethodFilter::POST, "/cluster/workspaces/{id}/scale/cancel", Action::ChangeCluster, ClusterEndpoint::CancelScale),
     cluster(MethodFilter::POST, "/cluster/workspaces/{id}/key/rotate", Action::ChangeCluster, ClusterEndpoint::RotateKey),
     cluster(MethodFilter::POST, "/cluster/workspaces/{id}/key/rewrap", Action::ChangeCluster, ClusterEndpoint::RewrapKey),
+    cluster(MethodFilter::GET, "/cluster/workspaces/{id}/undo", Action::ChangeCluster, ClusterEndpoint::ListDeletions),
+    cluster(MethodFilter::POST, "/cluster/workspaces/{id}/undo/{removal}", Action::ChangeCluster, ClusterEndpoint::UndoDeletion),
+    cluster(MethodFilter::DELETE, "/cluster/workspaces/{id}/undo/{removal}", Action::ChangeCluster, ClusterEndpoint::PurgeDeletion),
     cluster(MethodFilter::POST, "/cluster/time/confirm", Action::ChangeCluster, ClusterEndpoint::ConfirmTime),
     cluster(MethodFilter::POST, "/cluster/stop/lease", Action::ChangeCluster, ClusterEndpoint::TakeStopLease),
     cluster(MethodFilter::POST, "/cluster/stop/waiting", Action::ChangeCluster, ClusterEndpoint::WaitToStop),

@@ -236,7 +236,7 @@ pub enum CtlCommand {
     BlockedQueries(super::ctl::BlockedArgs),
     /// Show, set or test the rules that keep some series of a workspace for a shorter time.
     Retention(super::ctl::RetentionArgs),
-    /// List or undo the recent deletes, lowered retentions and new retention rules of a workspace.
+    /// List or undo the recent deletes, lowered retentions and new retention rules of a workspace, or its deletion.
     Undo(super::ctl::UndoArgs),
     /// List, show, compare or revert earlier versions of the rules, the Alertmanager configuration, the ingest rules and the forwarding.
     Versions(super::ctl::VersionsArgs),

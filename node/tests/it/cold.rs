@@ -90,6 +90,7 @@ async fn a_long_history_cools_and_leaves_the_store_with_its_workspace() {
     site.check().await;
 
     site.node(0).succeed(Method::DELETE, "/workspaces/team", "").await;
+    site.ctl("undo --workspace team 1 --purge").unwrap();
     (site.workspace, site.expected) = ("default".to_owned(), expected);
     site.await_status(json!({"retiredShards": 0})).await;
     assert_eq!(objects(&store), of_default);

@@ -203,6 +203,8 @@ async fn c11_copies_of_a_deleted_workspace_cannot_be_opened_with_all_disks_and_t
     let (up, caller) = start(3, &dir, &flags);
     let deleted = caller.client.delete(format!("{}/workspaces/{id}", caller.urls[1])).send().await.unwrap();
     assert_eq!(deleted.status(), StatusCode::ACCEPTED);
+    assert_eq!(ctl(&caller.urls[0], &["undo", "--workspace", &id]).unwrap()["removals"][0]["kind"], "workspace");
+    assert_eq!(ctl(&caller.urls[0], &["undo", "--workspace", &id, "1", "--purge"]).unwrap()["state"], "final");
     eventually("all nodes have told that nothing is left", || {
         let status = ctl(&caller.urls[0], &["status"]).unwrap();
         (status["workspaces"] == 2 && status["nodesWithOldKeys"] == json!([])).then_some(())

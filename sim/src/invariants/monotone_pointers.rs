@@ -20,6 +20,10 @@ impl Invariant for MonotonePointers {
     }
 
     fn see(&mut self, event: &Event<'_>, _world: &World) -> Result<(), String> {
+        // The replica of a deleted workspace stops, and an undo opens it again in the same process.
+        if let Event::Opened { replica, .. } = event {
+            self.known.retain(|(known, _), _| known != replica);
+        }
         let Event::Status { boot, status } = event else { return Ok(()) };
         let checkpoint = status.checkpoint.map(|point| point.index);
         let now = [status.commit_index, status.applied_index, checkpoint, status.purged_index];

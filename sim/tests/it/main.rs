@@ -8,6 +8,7 @@ mod batching;
 mod cold;
 mod copies;
 mod cost_plans;
+mod deleted_workspaces;
 mod fallback;
 mod forward;
 mod ha_pairs;

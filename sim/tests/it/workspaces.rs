@@ -58,6 +58,7 @@ fn a_deleted_workspace_leaves_the_metrics_and_the_meta_state() {
         let text =
             cluster.eventually("the series are removed", TIMEOUT, async || Some(metrics().await).filter(|text| !text.contains(&id))).await;
         assert!(text.contains("samples_total{workspace=\"default\"} 1\n"), "{text}");
+        call(node, "DELETE", &format!("/cluster/workspaces/{id}/undo/1"), "").await.assert_status(200);
         assert!(meta_bytes().await < bytes_before);
         let mut types: Vec<&str> = text.lines().filter(|line| line.starts_with("# TYPE")).collect();
         types.sort_unstable();

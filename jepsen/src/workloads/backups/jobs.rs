@@ -113,6 +113,7 @@ impl Jobs {
         let workspaces = self.poll("list of workspaces", |node| self.0.client.workspaces(node)).await?;
         for copy in workspaces.iter().filter(|workspace| workspace.alias.as_deref() == Some(COPY)) {
             self.send(&Method::DELETE, &format!("/workspaces/{}", copy.id)).await?;
+            self.send(&Method::DELETE, &format!("/cluster/workspaces/{}/undo/1", copy.id)).await?;
         }
         Ok(())
     }

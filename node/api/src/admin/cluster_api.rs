@@ -4,6 +4,7 @@ pub(super) mod show;
 
 use crate::ApiHandle;
 use crate::access::Granted;
+use crate::admin::deletions_api;
 use crate::admin::health::{is_former, may_see_series};
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
@@ -13,6 +14,7 @@ use api_types::cluster::ConfirmedTime;
 use axum::response::Response;
 use cluster::meta_client::propose;
 use cluster::stopping;
+use meta::hidden::HiddenCommand;
 use meta::state::{ChangeReason, MetaState, ReplicaRole, ScaleReason, StoreRecord};
 use meta::{MetaCommand, MetaResponse};
 use model::ShardId;
@@ -73,6 +75,11 @@ pub async fn answer(
         ClusterEndpoint::RewrapKey => {
             let arn = Some(params.get("kmsKeyArn")).filter(|arn| !arn.is_empty()).map(str::to_owned);
             json!(show::workspace(&change::rewrap(node.storage(), path_text(path, "id"), arn).await.map_err(key_error)?))
+        }
+        ClusterEndpoint::ListDeletions => return deletions_api::list(node, path_text(path, "id")).await,
+        ClusterEndpoint::UndoDeletion | ClusterEndpoint::PurgeDeletion => {
+            let command = if matches!(endpoint, ClusterEndpoint::UndoDeletion) { HiddenCommand::Undo } else { HiddenCommand::Purge };
+            return Box::pin(deletions_api::decide(node, path_text(path, "id"), path_text(path, "removal"), command)).await;
         }
         ClusterEndpoint::ConfirmTime => confirm_time(node).await?,
         ClusterEndpoint::TakeStopLease => take_stop_lease(node).await?,

@@ -4,6 +4,7 @@ use super::input::{Input, alias, change, check_tags, check_token, described};
 use super::shapes::{ResourceType, created_workspace, workspace_summary};
 use super::{ControlError, page};
 use crate::ApiHandle;
+use crate::admin::deletions_api::await_deletion;
 use crate::http::respond;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -20,10 +21,9 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use storage::keys::external::ProviderError;
-use tokio::time::{Instant, timeout_at};
 
-/// How long a creation waits for the previous workspace with its ID to be deleted.
-const DELETION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a deletion waits to hear whether the workspace has samples.
+const USAGE_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -52,12 +52,7 @@ pub(super) async fn create_chosen(node: &ApiHandle, input: &Input) -> Result<Res
     body.client_token = body.client_token.map(|token| format!("{id} {token}"));
     // The deletion may have begun through another node a moment ago.
     newest(node.cluster()).await?;
-    let (mut changes, deadline) = (node.cluster().meta().watch(), Instant::now() + DELETION_TIMEOUT);
-    while changes.newest().deleting.contains_key(id) {
-        if timeout_at(deadline, changes.changed()).await != Ok(true) {
-            return Err(ControlError::Unavailable(chosen::NameConflict::Deleting.to_string()));
-        }
-    }
+    await_deletion(node, id).await.map_err(|conflict| ControlError::Unavailable(conflict.to_string()))?;
     let mut created = create_as(node, id.to_owned(), body).await?;
     // A node may still know the previous workspace with this ID.
     propagation::wait(node.cluster()).await;
@@ -143,13 +138,25 @@ pub(super) async fn delete(node: &ApiHandle, input: &Input) -> Result<Response, 
         let message = "the workspace is part of the cluster".to_owned();
         return Err(ControlError::Conflict { id: id.to_owned(), kind: ResourceType::Workspace, message });
     }
-    let token = input.param("clientToken").and_then(|token| Some((format!("workspace/delete/{token}"), node.cluster().time().now().ok()?)));
-    match propose(node.cluster(), MetaCommand::DeleteWorkspace { id: id.to_owned(), token }).await? {
+    let token = input.param("clientToken").map(|token| format!("workspace/delete/{token}"));
+    match propose(node.cluster(), Box::pin(deletion(node, id, token)).await?).await? {
         MetaResponse::Done => Ok(respond::json_with(StatusCode::ACCEPTED, Vec::new())),
         MetaResponse::NotFound { id } => Err(ControlError::no_workspace(&id)),
         MetaResponse::Conflict { id, reason } => Err(ControlError::Conflict { id, kind: ResourceType::Workspace, message: reason }),
         other => Err(ControlError::Unavailable(format!("unexpected response: {other}"))),
     }
+}
+
+/// Returns the command that hides a workspace, or that erases it if nothing can be undone.
+async fn deletion(node: &ApiHandle, id: &str, token: Option<String>) -> Result<MetaCommand, ControlError> {
+    let level = newest(node.cluster()).await?.level;
+    if level < meta::LEVEL_SAFE_UNDO || node.cluster().config().storage.undo_window.is_zero() {
+        return Ok(MetaCommand::DeleteWorkspace { id: id.to_owned(), token: token.zip(node.cluster().time().now().ok()) });
+    }
+    let usage = tokio::time::timeout(USAGE_TIMEOUT, limits::usage::of(node.limits(), id)).await;
+    let has_samples = !matches!(usage, Ok(Ok(usage)) if usage.stored == 0 && usage.taken.ingested == 0);
+    let origin = storage::removals::origin(node.cluster(), crate::access::change::author());
+    Ok(MetaCommand::HideWorkspace { id: id.to_owned(), token, origin, has_samples })
 }
 
 #[derive(Debug, Default, Deserialize)]

@@ -28,6 +28,7 @@ struct StaleDocuments {
     cause: NoMajority,
     /// `None` if the workspace has no control group, and so no documents.
     replica: Option<ReplicaId>,
+    state_key: String,
 }
 
 impl DocumentSource {
@@ -50,10 +51,11 @@ impl DocumentSource {
 impl StaleDocuments {
     fn of(node: &ApiHandle, workspace: &str) -> Option<Self> {
         let cluster = node.cluster();
-        let group = cluster.meta().workspace(workspace)?.record.control_group.map(ShardId);
+        let record = &cluster.meta().workspace(workspace)?.record;
+        let (group, state_key) = (record.control_group.map(ShardId), record.state_key());
         let cause = group.into_iter().chain([ShardId::META]).find_map(|group| cluster.health().missing_majority(group))?;
-        let Some(group) = group else { return Some(Self { cause, replica: None }) };
-        Some(Self { cause, replica: Some(cluster.groups().group(group)?.replica()) })
+        let Some(group) = group else { return Some(Self { cause, replica: None, state_key }) };
+        Some(Self { cause, replica: Some(cluster.groups().group(group)?.replica()), state_key })
     }
 }
 
@@ -61,7 +63,7 @@ impl Transport for DocumentSource {
     fn call(self: Arc<Self>, workspace: &str, request: Request) -> BoxFuture<'_, Result<documents::Response, CallError>> {
         let Some(stale) = &self.stale else { return Arc::clone(&self.leader).call(workspace, request) };
         let read = |replica| {
-            let documents = self.machines.read_stale(replica, workspace, |state| read_documents(state, &request)).flatten();
+            let documents = self.machines.read_stale(replica, &stale.state_key, |state| read_documents(state, &request)).flatten();
             documents.map(Ok).ok_or_else(|| CallError::unavailable(&stale.cause))
         };
         Box::pin(ready(stale.replica.ok_or(CallError::NotAssigned).and_then(read)))

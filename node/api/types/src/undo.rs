@@ -2,13 +2,16 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A delete, a lowered retention or a new retention rule.
+/// The kind of the deletion of a workspace.
+pub const WORKSPACE_KIND: &str = "workspace";
+
+/// A delete, a lowered retention, a new retention rule or the deletion of a workspace.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Removal {
     /// Unique in its workspace.
     pub id: u64,
-    /// `deletes`, `retention` or `retention-rules`.
+    /// `deletes`, `retention`, `retention-rules` or [`WORKSPACE_KIND`].
     pub kind: String,
     /// What it hides, in words.
     pub description: String,
@@ -22,7 +25,7 @@ pub struct Removal {
     pub state: String,
     /// Why it is final, in words that follow "because".
     pub cause: Option<String>,
-    /// Relative to the workspace. POST undoes it, and DELETE makes it final.
+    /// Relative to the workspace, or for its deletion to `/cluster/workspaces/{id}`. POST undoes it, and DELETE makes it final.
     pub path: String,
 }
 

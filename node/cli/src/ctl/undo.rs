@@ -1,19 +1,21 @@
-//! `flotilla ctl undo`: lists the removals of a workspace, undoes one, or makes one final.
+//! `flotilla ctl undo`: lists the removals and deletions of a workspace, undoes one, or makes one final.
 
 use super::alerts::show::{escaped, table};
 use super::answer::{decode, field};
 use super::{Caller, CtlError};
 use crate::args::CtlArgs;
-use api_types::undo::Removal;
+use api_types::undo::{Removal, WORKSPACE_KIND};
 use axum::http::Method;
 use base::client::escape;
 use clap::Args;
-use serde_json::Value;
+use model::WorkspaceId;
+use serde_json::json;
+use std::cmp::Reverse;
 
 /// Arguments of `flotilla ctl undo`.
 #[derive(Debug, Args)]
 pub struct UndoArgs {
-    /// Workspace ID.
+    /// Workspace ID, also of a deleted workspace.
     #[arg(long, short, value_name = "ID", default_value = "default")]
     pub workspace: String,
     /// The removal to undo. Without it, all are listed.
@@ -26,10 +28,12 @@ pub struct UndoArgs {
 pub(super) async fn run(args: &CtlArgs, command: &UndoArgs) -> Result<String, CtlError> {
     let caller = Caller::new(args)?;
     let Some(id) = command.removal else {
-        let data = list(&caller, command).await?;
-        return Ok(if args.json { data.to_string() } else { show_list(&field::<Vec<_>>(&data, "removals")?) });
+        let removals = list(&caller, command).await?;
+        return Ok(if args.json { json!({"removals": removals}).to_string() } else { show_list(&removals) });
     };
-    let path = format!("workspaces/{}/{}", escape(&command.workspace), find(&caller, command, id).await?.path);
+    let removal = find(&caller, command, id).await?;
+    let prefix = if removal.kind == WORKSPACE_KIND { "cluster/" } else { "" };
+    let path = format!("{prefix}workspaces/{}/{}", escape(&command.workspace), removal.path);
     let data = caller.ask_confirmed(if command.purge { Method::DELETE } else { Method::POST }, &path, &[]).await?;
     let Removal { state, description, .. } = decode(&data)?;
     Ok(if args.json { data.to_string() } else { format!("{state}: {}", escaped(&description)) })
@@ -42,12 +46,30 @@ pub(super) async fn loss(caller: &Caller, command: &UndoArgs) -> Result<Option<S
     Ok((state == "pending").then(|| format!("This can no longer be undone afterwards: {}", escaped(&description))))
 }
 
-async fn list(caller: &Caller, command: &UndoArgs) -> Result<Value, CtlError> {
-    caller.ask_confirmed(Method::GET, &format!("workspaces/{}/undo", escape(&command.workspace)), &[]).await
+/// Returns the removals of the workspace and the deletions of those with its ID, newest first. Either list needs its own permission.
+async fn list(caller: &Caller, command: &UndoArgs) -> Result<Vec<Removal>, CtlError> {
+    let ask = async |prefix: &str| -> Result<Vec<Removal>, CtlError> {
+        let path = format!("{prefix}workspaces/{}/undo", escape(&command.workspace));
+        field(&caller.ask_confirmed(Method::GET, &path, &[]).await?, "removals")
+    };
+    let own = ask("").await;
+    let is_built_in = [WorkspaceId::DEFAULT, WorkspaceId::SYSTEM].contains(&command.workspace.as_str());
+    if is_built_in || own.as_ref().is_err_and(|error| !matches!(error, CtlError::Refused(_))) {
+        return own;
+    }
+    match (own, ask("cluster/").await) {
+        (own, Ok(mut removals)) if !removals.is_empty() => {
+            removals.extend(own.unwrap_or_default());
+            removals.sort_by_key(|removal| Reverse(removal.id));
+            Ok(removals)
+        }
+        (Err(own), Err(error)) => Err(CtlError::Refused(format!("{own}; cannot list its deletions either: {error}"))),
+        (own, _) => own,
+    }
 }
 
 async fn find(caller: &Caller, command: &UndoArgs, id: u64) -> Result<Removal, CtlError> {
-    let removals: Vec<Removal> = field(&list(caller, command).await?, "removals")?;
+    let removals = list(caller, command).await?;
     let missing = || CtlError::Refused(format!("workspace {} lists no removal {id}", command.workspace));
     removals.into_iter().find(|removal| removal.id == id).ok_or_else(missing)
 }

@@ -24,7 +24,7 @@ pub enum Hold {
         /// The workspace's ID.
         workspace: String,
     },
-    /// The next backup lacks this workspace, or has less than half of its samples.
+    /// It is the last backup from before this workspace was deleted, or the next one has less than half of its samples.
     Deleted {
         /// The workspace's ID.
         workspace: String,
@@ -61,7 +61,7 @@ impl fmt::Display for Hold {
 pub struct Plan {
     /// The IDs of those to remove, oldest first.
     pub expired: Vec<String>,
-    /// Those that stay, by ID. A backup that a lowered retention holds is listed even while it is among the newest.
+    /// Those that stay, by ID. A backup that a lowered retention or a deletion holds is listed even while it is among the newest.
     pub held: BTreeMap<String, Hold>,
 }
 
@@ -76,6 +76,8 @@ pub struct Policy {
     restoring: Option<String>,
     /// The workspaces whose retention was lowered, with the times.
     lowered: Vec<(String, Timestamp)>,
+    /// The same for deleted workspaces.
+    deleted: Vec<(String, Timestamp)>,
 }
 
 /// A backup with a readable manifest, and whether it is known to be damaged.
@@ -89,10 +91,12 @@ impl Policy {
             (Task::Restore(restore), JobState::Failed) => Some(restore.backup.clone()),
             _ => None,
         });
-        let existing = meta.backup.lowered_retentions.iter().filter(|(id, _)| meta.workspaces.contains_key(*id));
-        let lowered = existing.flat_map(|(id, times)| times.iter().map(move |at_ms| (id.clone(), *at_ms))).collect();
+        let each_time = |(id, times): (&String, &Vec<Timestamp>)| times.iter().map(|at_ms| (id.clone(), *at_ms)).collect::<Vec<_>>();
+        let existing = meta.backup.lowered_retentions.iter().filter(|(id, _)| meta.stored_workspaces().any(|record| record.id == **id));
+        let lowered = existing.flat_map(each_time).collect();
+        let deleted = meta.backup.deleted_workspaces.iter().flat_map(each_time).collect();
         let keep_deleted_ms = i64::try_from(config.keep_deleted.as_millis()).unwrap_or(i64::MAX);
-        Self { keep: config.keep, keep_deleted_ms, now_ms, restoring, lowered }
+        Self { keep: config.keep, keep_deleted_ms, now_ms, restoring, lowered, deleted }
     }
 
     /// Applies the rules to the backups of one cluster.
@@ -118,14 +122,19 @@ impl Policy {
         plan
     }
 
-    /// Finds the last backup of each workspace that was complete before its retention was lowered. Raising it again brings back no
-    /// local day, so the hold does not end then.
+    /// Finds the last backup of each workspace that was complete before it was deleted or its retention was lowered. Raising that
+    /// again brings back no local day, so the hold does not end then.
     fn retention_holds(&self, backups: &[&Manifest]) -> impl Iterator<Item = (String, Hold)> {
-        self.lowered.iter().filter_map(move |(workspace, at_ms)| {
+        let changes = self.lowered.iter().map(|change| (change, false)).chain(self.deleted.iter().map(|change| (change, true)));
+        changes.filter_map(move |((workspace, at_ms), is_deleted)| {
             let until_ms = Some(at_ms.saturating_add(LOWERED_RETENTION_HOLD_MS)).filter(|until_ms| self.now_ms < *until_ms)?;
             let last =
                 backups.iter().rfind(|one| one.finished_ms <= *at_ms && one.workspaces.iter().any(|entry| entry.id == *workspace))?;
-            Some((last.id.clone(), Hold::Retention { workspace: workspace.clone(), until_ms }))
+            let workspace = workspace.clone();
+            Some((
+                last.id.clone(),
+                if is_deleted { Hold::Deleted { workspace, until_ms } } else { Hold::Retention { workspace, until_ms } },
+            ))
         })
     }
 

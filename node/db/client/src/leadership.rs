@@ -5,6 +5,7 @@ use crate::state::{GroupState, State, decode};
 use base::task::{Tasks, isolated};
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use meta::state::WorkspaceRecord;
 use model::{ShardId, Timestamp};
 use parking_lot::{MappedRwLockReadGuard, Mutex};
 use serde::de::DeserializeOwned;
@@ -110,14 +111,21 @@ impl<L: Leader> WorkspaceLeader for L {
 #[derive(Debug)]
 pub struct Leadership<S: State> {
     workspace: String,
+    state_key: String,
     term: Arc<dyn Term<S>>,
     ended: CancellationToken,
 }
 
 impl<S: State> Leadership<S> {
     /// Begins a leadership that lasts until `ended` is cancelled.
-    pub fn new(workspace: String, term: Arc<dyn Term<S>>, ended: CancellationToken) -> Self {
-        Self { workspace, term, ended }
+    pub fn new(workspace: &WorkspaceRecord, term: Arc<dyn Term<S>>, ended: CancellationToken) -> Self {
+        Self { workspace: workspace.id.clone(), state_key: workspace.state_key(), term, ended }
+    }
+
+    /// See [`WorkspaceRecord::state_key`].
+    #[must_use]
+    pub fn state_key(&self) -> &str {
+        &self.state_key
     }
 
     /// The ID of the workspace.
@@ -160,7 +168,7 @@ impl<S: State> Leadership<S> {
 
     /// Reads the applied state. The whole group waits until `read` returns, so it must be brief and must not call [`Self::now`] or itself.
     pub fn read<T>(&self, read: impl FnOnce(&S) -> T) -> T {
-        match self.term.applied().workspaces.get(&self.workspace) {
+        match self.term.applied().workspaces.get(&self.state_key) {
             Some(state) => read(state),
             None => read(&S::default()),
         }
@@ -169,7 +177,7 @@ impl<S: State> Leadership<S> {
     /// Returns a receiver that is notified whenever an entry of this workspace has been applied.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<()> {
-        self.term.watch(&self.workspace)
+        self.term.watch(&self.state_key)
     }
 
     /// Passes a read barrier. A [`Self::read`] after it sees everything that was acknowledged before the call.
@@ -185,7 +193,7 @@ impl<S: State> Leadership<S> {
     /// # Errors
     /// After [`CallError::Unavailable`] the command may still take effect.
     pub async fn propose<T: DeserializeOwned>(&self, command: S::Command) -> Result<T, CallError> {
-        decode(&self.term.propose(&self.workspace, command).await?).map_err(CallError::malformed)
+        decode(&self.term.propose(&self.state_key, command).await?).map_err(CallError::malformed)
     }
 }
 

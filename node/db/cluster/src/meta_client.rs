@@ -139,7 +139,7 @@ pub fn newest(node: &ClusterHandle) -> BoxFuture<'_, Result<Arc<MetaState>, Meta
 /// A repeated command that finds its own work done has succeeded.
 fn settle(node: &ClusterHandle, command: &MetaCommand, response: MetaResponse) -> MetaResponse {
     match (command, response) {
-        (MetaCommand::DeleteWorkspace { .. }, MetaResponse::NotFound { .. }) => MetaResponse::Done,
+        (MetaCommand::DeleteWorkspace { .. } | MetaCommand::HideWorkspace { .. }, MetaResponse::NotFound { .. }) => MetaResponse::Done,
         (MetaCommand::CreateWorkspace { id, placement_key, .. }, conflict @ MetaResponse::Conflict { .. }) => {
             match node.meta().get().workspaces.get(id).filter(|w| w.placement_key == *placement_key) {
                 Some(made) => MetaResponse::Workspace { workspace: Box::new(made.clone()) },

@@ -8,6 +8,7 @@ use db_client::CallError;
 use db_client::leadership::{Leader, Leaders, Leadership, Term};
 use db_client::state::State;
 use meta::clock::is_ahead;
+use meta::state::WorkspaceRecord;
 use meta::{MetaCommand, MetaState};
 use model::{ReplicaId, ShardId};
 use std::collections::BTreeSet;
@@ -106,9 +107,11 @@ async fn run_workspaces<L: Leader>(parts: &Parts<L>, term: &RaftTerm<L::State>, 
         // The timers of a leader are useless once the clocks have gone back.
         let before_ms = std::mem::replace(&mut recorded_ms, meta.clock.map(|clock| clock.now_ms));
         let is_back = before_ms.zip(recorded_ms).is_some_and(|(before_ms, now_ms)| is_ahead(before_ms, now_ms));
-        stop(parts, group, |workspace| is_back || !is_assigned(&meta, workspace, group));
+        let assigned = || meta.workspaces.values().filter(|record| record.control_group == Some(group.0));
+        let keys: BTreeSet<String> = assigned().map(WorkspaceRecord::state_key).collect();
+        stop(parts, group, |key| is_back || !keys.contains(key));
         let is_in_step = step_back(parts, term).await.is_ok();
-        for workspace in meta.workspaces.keys().filter(|id| is_assigned(&meta, id, group)) {
+        for workspace in assigned() {
             start(parts, term, workspace, ended);
         }
         // A failed attempt is repeated in the next round.
@@ -133,9 +136,10 @@ async fn forget_panicked<L: Leader>(parts: &Parts<L>, term: &RaftTerm<L::State>)
     }
 }
 
+/// Stops the workspaces that `is_stopped` selects by their state keys.
 fn stop<L: Leader>(parts: &Parts<L>, group: ShardId, is_stopped: impl Fn(&str) -> bool) {
     let mut leaders = parts.leaders.0.lock();
-    let stopped = leaders.extract_if(.., |workspace, leader| leader.group() == group && is_stopped(workspace));
+    let stopped = leaders.extract_if(.., |_, leader| leader.group() == group && is_stopped(leader.state_key()));
     stopped.for_each(|(_, leader)| leader.ended().cancel());
 }
 
@@ -151,26 +155,25 @@ async fn step_back<L: Leader>(parts: &Parts<L>, term: &RaftTerm<L::State>) -> Re
     Ok(())
 }
 
-fn is_assigned(meta: &MetaState, workspace: &str, group: ShardId) -> bool {
-    meta.workspaces.get(workspace).is_some_and(|record| record.control_group == Some(group.0))
-}
-
-fn start<L: Leader>(parts: &Parts<L>, term: &RaftTerm<L::State>, workspace: &str, ended: &CancellationToken) {
+fn start<L: Leader>(parts: &Parts<L>, term: &RaftTerm<L::State>, workspace: &WorkspaceRecord, ended: &CancellationToken) {
     let mut leaders = parts.leaders.0.lock();
-    if leaders.get(workspace).is_some_and(|leader| leader.term() >= term.number) {
+    if leaders.get(&workspace.id).is_some_and(|leader| leader.term() >= term.number) {
         return;
     }
-    let leader = Arc::new(L::from(Leadership::new(workspace.to_owned(), Arc::new(term.clone()), ended.child_token())));
-    leaders.insert(workspace.to_owned(), Arc::clone(&leader));
+    let leader = Arc::new(L::from(Leadership::new(workspace, Arc::new(term.clone()), ended.child_token())));
+    leaders.insert(workspace.id.clone(), Arc::clone(&leader));
     drop(leaders);
     (parts.start)(&leader);
 }
 
-/// Removes the state of workspaces that no longer exist, and then frees their IDs.
+/// Removes the state of workspaces that are erased, and then frees the IDs of the deleted ones. A hidden workspace keeps its state.
 async fn remove_deleted<L: Leader>(parts: &Parts<L>, term: &RaftTerm<L::State>, meta: &MetaState) {
-    let is_gone = |meta: &MetaState, id: &str| !is_assigned(meta, id, term.group.shard());
-    let mut suspects: BTreeSet<String> = term.applied().workspaces.keys().filter(|id| is_gone(meta, id)).cloned().collect();
     let group = term.group.shard().0;
+    let kept = |meta: &MetaState| -> BTreeSet<String> {
+        meta.stored_workspaces().filter(|record| record.control_group == Some(group)).map(WorkspaceRecord::state_key).collect()
+    };
+    let known = kept(meta);
+    let mut suspects: BTreeSet<String> = term.applied().workspaces.keys().filter(|key| !known.contains(*key)).cloned().collect();
     let blocked: BTreeSet<&String> = meta.deleting.iter().filter(|(_, holder)| **holder == group).map(|(id, _)| id).collect();
     suspects.extend(blocked.iter().copied().cloned());
     if suspects.is_empty() {
@@ -178,8 +181,11 @@ async fn remove_deleted<L: Leader>(parts: &Parts<L>, term: &RaftTerm<L::State>, 
     }
     // This node's view may be older than the workspace.
     let Ok(newest) = meta_client::newest(&parts.cluster).await else { return };
-    for workspace in suspects.iter().filter(|id| is_gone(&newest, id)) {
-        if let Err(error) = term.propose(workspace, L::State::REMOVE).await {
+    let known = kept(&newest);
+    for workspace in &suspects {
+        if !known.contains(workspace)
+            && let Err(error) = term.propose(workspace, L::State::REMOVE).await
+        {
             tracing::debug!(workspace, %error, "cannot remove the alerting state of a deleted workspace");
         } else if blocked.contains(workspace)
             && let Err(error) = meta_client::propose(&parts.cluster, MetaCommand::FinishDeletion { id: workspace.clone(), group }).await

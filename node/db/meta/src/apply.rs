@@ -7,6 +7,7 @@ mod clock;
 mod clone;
 mod conditional;
 mod control_groups;
+mod deletion;
 mod key_files;
 mod keys;
 mod loss;
@@ -18,7 +19,6 @@ mod service;
 mod stores;
 mod tokens;
 
-use super::LEVEL_MANY_GROUPS;
 use super::command::{MetaCommand, MetaResponse};
 use super::keys::KeyHistory;
 use super::placement;
@@ -28,6 +28,7 @@ use super::state::{
     FIRST_ALLOCATED_REPLICA, GenerationRecord, Limits, MetaState, ReplicaRecord, ReplicaRole, ShardRecord, TokenRecord, WorkspaceRecord,
 };
 use super::usage::Taken;
+use super::{LEVEL_MANY_GROUPS, LEVEL_SAFE_UNDO};
 use auth::directory::Outcome;
 use change::Begin;
 use model::ShardId;
@@ -102,6 +103,8 @@ impl MetaState {
             MetaCommand::Cold { command } => self.change_cold(command),
             MetaCommand::Keys { command } => self.change_keys(command),
             MetaCommand::DeleteWorkspace { id, token } => self.delete_workspace(id, token),
+            MetaCommand::HideWorkspace { id, token, origin, has_samples } => self.hide_workspace(id, token, origin, has_samples),
+            MetaCommand::Hidden { key, command, now_ms } => self.change_hidden(key, command, now_ms),
             MetaCommand::SetBlockedQueries { id, queries } => self.set_blocked_queries(id, queries),
             MetaCommand::SetLimits { id, limits } => self.set_limits(id, limits),
             MetaCommand::SetQuotas { id, quotas } => self.set_quotas(id, quotas),
@@ -179,12 +182,17 @@ impl MetaState {
             Ok(ids) => ids,
             Err(full) => return *full,
         };
+        workspace.incarnation = ids.first().copied().filter(|_| self.level >= LEVEL_SAFE_UNDO && !workspace.is_built_in()).unwrap_or(0);
+        if self.hidden_with_id(&workspace.id).any(|(_, hidden)| hidden.is_last_holder) {
+            self.end_grants(&workspace.id);
+        }
+        self.succeed_hidden(&mut workspace);
         workspace.generations = vec![GenerationRecord { generation: 1, rev: 1, from_ms: i64::MIN, shards: ids }];
         workspace.limits.version = 1;
         if let Some(token) = client_token {
             self.remember(token, TokenRecord { workspace: workspace.id.clone(), digest, created_ms: now_ms });
         }
-        // A restore does not wait for the deletion to finish: the control group holds the state of the same workspace.
+        // A restore does not wait for the deletion to finish: the control group runs the same workspace.
         self.deleting.remove(&workspace.id);
         self.workspaces.insert(workspace.id.clone(), workspace.clone());
         self.revision += 1;
@@ -194,8 +202,9 @@ impl MetaState {
     /// Places so many new shards of a workspace, or none if there is no room for all.
     fn new_shards(&mut self, workspace: &str, count: u32) -> Result<Vec<u64>, Box<MetaResponse>> {
         let replication = placement::initial_replicas(self);
-        if placement::room(self) < count as usize * replication {
-            let reason = "the nodes have reached their limit of Raft groups".to_owned();
+        if placement::room(self) < count as usize * replication
+            && let Err(reason) = self.make_room(count as usize * replication)
+        {
             return Err(Box::new(MetaResponse::Full { id: workspace.to_owned(), reason }));
         }
         Ok((0..count).map(|_| self.place_group(workspace, replication)).collect())
@@ -214,27 +223,6 @@ impl MetaState {
         self.next_shard += 1;
         self.shards.insert(shard, ShardRecord { shard, workspace: workspace.to_owned(), replicas, conf_ver: 1 });
         shard
-    }
-
-    fn delete_workspace(&mut self, id: String, token: Option<(String, i64)>) -> MetaResponse {
-        let digest = tokens::digest(&("delete", &id));
-        if let Some(answer) = token.as_ref().and_then(|(token, now_ms)| self.deleted_by(token, digest, *now_ms)) {
-            return answer;
-        }
-        let Some(deleted) = self.workspaces.remove(&id) else { return MetaResponse::NotFound { id } };
-        self.release_id(&deleted, digest);
-        if let Some((token, now_ms)) = token {
-            self.remember(token, TokenRecord { workspace: id.clone(), digest, created_ms: now_ms });
-        }
-        self.ceilings.remove(&id);
-        self.retire_cold_workspace(&id);
-        self.shards.retain(|_, s| s.workspace != id);
-        self.changes.retain(|shard, _| *shard == ShardId::META.0 || self.shards.contains_key(shard));
-        self.revision += 1;
-        if deleted.wrapped_key.is_some() {
-            self.drop_wrapped_key();
-        }
-        MetaResponse::Done
     }
 
     fn set_limits(&mut self, id: String, mut limits: Limits) -> MetaResponse {
@@ -268,6 +256,7 @@ fn new_workspace(id: String, placement_key: u64, limits: Limits, created_ms: i64
         keys: KeyHistory::default(),
         retired: Taken::default(),
         control_group: None,
+        incarnation: 0,
     }
 }
 

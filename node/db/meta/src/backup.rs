@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const JOBS_MAX: usize = 16;
 /// Damaged objects that a job names.
 pub const DAMAGED_MAX: usize = 100;
-/// How long the last scheduled backup from before a retention was lowered is kept.
+/// How long the last scheduled backup from before a retention was lowered, or a workspace was deleted, is kept.
 pub const LOWERED_RETENTION_HOLD_MS: i64 = 7 * crate::retention::DAY_MS;
 /// The backups that one workspace can hold in this way. The earliest stay, because they have the most history.
 const LOWERED_RETENTIONS_MAX: usize = 8;
@@ -48,6 +48,9 @@ pub struct BackupState {
     /// By workspace, the recent times at which its retention was lowered, oldest first. Not written before feature level 10.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub lowered_retentions: BTreeMap<String, Vec<i64>>,
+    /// The same for the deletions of workspaces that were neither undone nor purged by a user. Not written before feature level 13.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub deleted_workspaces: BTreeMap<String, Vec<i64>>,
     /// A backup in this cluster's folder that a copy of it, or its original, has made. Nothing is removed until an operator confirms the
     /// cluster. Not written before feature level 10.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -67,6 +70,12 @@ pub struct RestoredSessions {
     pub keys: BTreeMap<u32, SealedSecret>,
 }
 
+fn add_hold(times: &mut Vec<i64>, scheduled_ms: i64, now_ms: i64) {
+    if times.len() < LOWERED_RETENTIONS_MAX && times.last().is_none_or(|last_ms| *last_ms < scheduled_ms) {
+        times.push(now_ms);
+    }
+}
+
 impl BackupState {
     /// Whether no job has ever run.
     #[must_use]
@@ -76,19 +85,34 @@ impl BackupState {
 
     /// Records that the retention of a workspace was lowered, unless no scheduled backup has started since it last was.
     pub(crate) fn note_lowered_retention(&mut self, workspace: &str, now_ms: i64) {
-        let Some((scheduled_ms, _)) = self.last_scheduled else { return };
-        let times = self.lowered_retentions.entry(workspace.to_owned()).or_default();
-        if times.len() < LOWERED_RETENTIONS_MAX && times.last().is_none_or(|last_ms| *last_ms < scheduled_ms) {
-            times.push(now_ms);
+        if let Some((scheduled_ms, _)) = self.last_scheduled {
+            add_hold(self.lowered_retentions.entry(workspace.to_owned()).or_default(), scheduled_ms, now_ms);
         }
     }
 
-    /// Removes the times that no longer hold a backup.
-    pub(crate) fn forget_lowered_retentions(&mut self, now_ms: i64) {
-        self.lowered_retentions.retain(|_, times| {
-            times.retain(|at_ms| now_ms.saturating_sub(*at_ms) < LOWERED_RETENTION_HOLD_MS);
+    /// Does the same for the deletion of a workspace.
+    pub(crate) fn note_deleted_workspace(&mut self, workspace: &str, now_ms: i64) {
+        if let Some((scheduled_ms, _)) = self.last_scheduled {
+            add_hold(self.deleted_workspaces.entry(workspace.to_owned()).or_default(), scheduled_ms, now_ms);
+        }
+    }
+
+    /// Ends the hold of a deletion.
+    pub(crate) fn forget_deleted_workspace(&mut self, hidden: &crate::hidden::HiddenWorkspace) {
+        self.deleted_workspaces.retain(|id, times| {
+            times.retain(|at_ms| *id != hidden.record.id || *at_ms != hidden.at_ms);
             !times.is_empty()
         });
+    }
+
+    /// Removes the times that no longer hold a backup.
+    pub(crate) fn forget_holds(&mut self, now_ms: i64) {
+        for holds in [&mut self.lowered_retentions, &mut self.deleted_workspaces] {
+            holds.retain(|_, times| {
+                times.retain(|at_ms| now_ms.saturating_sub(*at_ms) < LOWERED_RETENTION_HOLD_MS);
+                !times.is_empty()
+            });
+        }
     }
 
     /// The job that is running.

@@ -333,7 +333,27 @@ pub enum MetaCommand {
         /// The control group.
         group: u64,
     },
-    /// Deletes a workspace and its data.
+    /// Deletes a workspace so that it can be brought back during the undo window, from feature level 13 on.
+    HideWorkspace {
+        /// Which.
+        id: String,
+        /// The client's token: a repeated one is answered as the first.
+        token: Option<String>,
+        /// Who asks.
+        origin: ChangeOrigin,
+        /// False if all its shards have said that they have no sample.
+        has_samples: bool,
+    },
+    /// Changes a hidden workspace.
+    Hidden {
+        /// Its key in [`MetaState::hidden`](crate::MetaState::hidden).
+        key: u64,
+        /// The change.
+        command: super::hidden::HiddenCommand,
+        /// Cluster time of the proposer.
+        now_ms: i64,
+    },
+    /// Deletes a workspace and its data at once.
     DeleteWorkspace {
         /// Which.
         id: String,

@@ -95,8 +95,8 @@ impl MetaState {
     /// Returns the IDs of all detached contents.
     #[must_use]
     pub fn content_ids(&self) -> BTreeSet<&ContentId> {
-        let versions = self.workspaces.values().flat_map(|record| &record.service.versions.list);
-        self.workspaces.values().flat_map(WorkspaceRecord::content_ids).chain(versions.filter_map(|version| version.content.id())).collect()
+        let versions = self.stored_workspaces().flat_map(|record| &record.service.versions.list);
+        self.stored_workspaces().flat_map(WorkspaceRecord::content_ids).chain(versions.filter_map(|version| version.content.id())).collect()
     }
 
     /// Replaces inline contents by their IDs if the cluster's level allows it, and returns them for the caller to store. Every replica
@@ -127,10 +127,10 @@ impl MetaState {
     /// Gives each definition whose content is `lost` the version that it has in `older`, or removes it if it has none there.
     pub(crate) fn revert_definitions(&mut self, lost: &BTreeSet<ContentId>, older: &Self) {
         let is_lost = |definition: &Definition| definition.data.id().is_some_and(|id| lost.contains(id));
-        let scrapers = self.workspaces.values().flat_map(|record| &record.service.scrapers);
+        let scrapers = self.stored_workspaces().flat_map(|record| &record.service.scrapers);
         let lost_scrapers: BTreeSet<String> = scrapers.filter(|(_, one)| is_lost(&one.definition)).map(|(id, _)| id.clone()).collect();
-        self.workspaces.update_all(|record| {
-            let before = older.workspaces.get(&record.id).map(|record| &record.service);
+        let revert = |record: &mut WorkspaceRecord| {
+            let before = older.stored_workspaces().find(|known| known.state_key() == record.state_key()).map(|known| &known.service);
             let service = &mut record.service;
             service.versions.list.retain(|version| version.content.id().is_none_or(|id| !lost.contains(id)));
             if service.alert_manager.as_ref().is_some_and(is_lost) {
@@ -141,7 +141,9 @@ impl MetaState {
             // The older version of a scraper may belong to another workspace.
             service.scrapers.retain(|id, _| !lost_scrapers.contains(id));
             service.scrapers.extend(lost_scrapers.iter().filter_map(|id| Some((id.clone(), before?.scrapers.get(id)?.clone()))));
-        });
+        };
+        self.workspaces.update_all(revert);
+        self.hidden.update_all(|hidden| revert(&mut hidden.record));
     }
 }
 

@@ -98,5 +98,6 @@ pub const LEVEL_QUERY_ROUNDS: u32 = 13;
 /// A node answers requests for its recent scrapes. The level of that node counts, and not that of the cluster.
 pub const LEVEL_RECENT_SCRAPES: u32 = 13;
 
-/// No undo shortens a retention rule, a delete ends no other one's window, and versions outlast bursts and know of deletions.
+/// No undo shortens a retention rule, a removal ends no other one's window, versions outlast bursts and know of deletions, and a deleted
+/// workspace is hidden first.
 pub const LEVEL_SAFE_UNDO: u32 = 13;

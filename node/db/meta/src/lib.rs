@@ -46,6 +46,7 @@ pub mod egress;
 pub mod forwarding;
 pub mod gap;
 pub mod grants;
+pub mod hidden;
 pub mod ingest;
 pub mod key_files;
 pub mod keys;

@@ -72,10 +72,10 @@ pub fn is_replaced(state: &MetaState, store: &StoreRecord) -> bool {
     state.stores.values().any(has_its_place)
 }
 
-/// Replicas on `store`, of the meta group too.
+/// Replicas on `store`, of the meta group too. Those of hidden workspaces do not move, and count only if an undo needs them.
 #[must_use]
 pub fn held(state: &MetaState, store: u64) -> usize {
-    state.records().flat_map(|s| &s.replicas).filter(|r| r.store == store).count()
+    state.records().flat_map(|s| &s.replicas).filter(|r| r.store == store).count() + state.hidden_needing(store).count()
 }
 
 /// Whether `store` may take a replica of `shard` under its limit of groups. Control groups do not count towards that limit, so they never
@@ -123,8 +123,18 @@ fn takers(state: &MetaState) -> Vec<&StoreRecord> {
 /// Replicas that the stores can still take, the meta group's own replica on each set aside.
 #[must_use]
 pub fn room(state: &MetaState) -> usize {
-    let held = state.shards.values().filter(|s| !s.is_control_group()).map(|s| s.replicas.len()).sum::<usize>();
-    takers(state).iter().map(|store| (store.report.groups_max as usize).saturating_sub(1)).sum::<usize>().saturating_sub(held)
+    capacity(state).saturating_sub(held_replicas(state))
+}
+
+/// Replicas of shards that the stores can hold.
+pub(crate) fn capacity(state: &MetaState) -> usize {
+    takers(state).iter().map(|store| (store.report.groups_max as usize).saturating_sub(1)).sum()
+}
+
+/// Replicas of all shards. Those of hidden workspaces count, so that an undo always has room.
+pub(crate) fn held_replicas(state: &MetaState) -> usize {
+    let hidden = state.hidden.values().flat_map(|hidden| &hidden.shards);
+    state.shards.values().filter(|s| !s.is_control_group()).chain(hidden).map(|s| s.replicas.len()).sum()
 }
 
 /// Chooses stores for one new shard: those with room on their disks first, then zones not yet used, then the least loaded store, then

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 /// The selectors of the pending deletes of a workspace. Beyond this, a delete is refused.
 pub const PENDING_SELECTORS_MAX: usize = 512;
-/// Its other pending removals, and before [`LEVEL_SAFE_UNDO`](crate::LEVEL_SAFE_UNDO) those selectors. Beyond this, the oldest become final.
+/// Before [`LEVEL_SAFE_UNDO`](crate::LEVEL_SAFE_UNDO), the oldest became final beyond so many of those selectors or of other removals.
 pub(crate) const PENDING_MAX: usize = 256;
 /// The bytes that are kept of the selectors of one delete, for display.
 pub const SELECTORS_BYTES_MAX: usize = 1024;
@@ -79,7 +79,7 @@ pub enum FinalCause {
     Purged,
     /// A replica of the workspace is short of disk space.
     LowDisk,
-    /// The workspace has too many pending removals.
+    /// The workspace had too many pending removals, before feature level 13.
     TooMany,
 }
 
@@ -272,8 +272,26 @@ impl Removals {
         self.list.iter().filter(move |removal| !removal.has_ended() && matches!(removal.removed, Removed::Series { .. }) == of_deletes)
     }
 
+    /// Gives out an ID, in a cluster with so many recoveries.
+    pub(crate) fn next_id(&mut self, recoveries: usize) -> u64 {
+        self.last_id = self.last_id(recoveries) + 1;
+        self.last_id
+    }
+
+    /// Gives out no ID up to `id` from now on.
+    pub(crate) fn skip_to(&mut self, id: u64) {
+        self.last_id = self.last_id.max(id);
+    }
+
+    /// Adds the time for which the pending removals were not listed to their windows.
+    pub(crate) fn prolong(&mut self, by_ms: i64) {
+        for removal in self.list.iter_mut().filter(|removal| removal.is_pending()) {
+            removal.until_ms = removal.until_ms.saturating_add(by_ms);
+        }
+    }
+
     pub(crate) fn add(&mut self, removed: Removed, origin: &ChangeOrigin, meta: &MetaState) {
-        self.last_id = self.last_id(meta.recoveries.len()) + 1;
+        self.next_id(meta.recoveries.len());
         let until_ms = origin.now_ms.saturating_add(origin.window_ms);
         let state = if origin.window_ms > 0 { RemovalState::Pending } else { RemovalState::Final(FinalCause::Window) };
         if let Removed::Retention { from_ms, .. } = removed
@@ -285,8 +303,8 @@ impl Removals {
         self.list.push(Removal { id: self.last_id, removed, author: origin.author.clone(), at_ms: origin.now_ms, until_ms, state });
         if meta.level < LEVEL_SAFE_UNDO {
             self.limit(true);
+            self.limit(false);
         }
-        self.limit(false);
         self.trim();
     }
 

@@ -58,11 +58,14 @@ pub struct MetaState {
     pub observation: Observation,
     /// Workspaces by id.
     pub workspaces: SharedMap<String, WorkspaceRecord>,
+    /// Deleted workspaces that can be brought back, by the revision of their deletion. Empty before the cluster's level is 13.
+    #[serde(default, skip_serializing_if = "SharedMap::is_empty")]
+    pub hidden: SharedMap<u64, super::hidden::HiddenWorkspace>,
     /// The ceilings of the cluster and of workspaces, by ID. Empty before the cluster's level is 9.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ceilings: BTreeMap<String, super::ceilings::Ceilings>,
-    /// Deleted workspaces with a chosen ID whose control group still holds their alerts and silences, with that group. Empty before the
-    /// cluster's level is 9.
+    /// Deleted workspaces with a chosen ID whose control group may still run or hold their alerts and silences, with that group. Empty
+    /// before the cluster's level is 9.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub deleting: BTreeMap<String, u64>,
     /// Shards of all workspaces, and control groups, by id.

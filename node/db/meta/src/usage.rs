@@ -102,9 +102,9 @@ impl UsageLog {
         }
     }
 
-    /// Forgets a workspace.
-    pub fn forget(&mut self, workspace: &str) {
-        self.taken.remove(workspace);
+    /// Forgets a workspace, and returns its sums.
+    pub fn forget(&mut self, workspace: &str) -> Option<Taken> {
+        self.taken.remove(workspace)
     }
 
     /// The sums by workspace.

@@ -372,6 +372,14 @@ impl NodeKeys {
         self.answers.notified().await;
     }
 
+    /// Forgets the keys of a hidden workspace, but not those of another one with its ID.
+    pub(crate) fn forget_incarnation(&self, record: &WorkspaceRecord) {
+        let workspace = WorkspaceId::new(&record.id);
+        if self.incarnations.lock().get(&workspace) == Some(&record.placement_key) {
+            self.forget_workspace(&workspace);
+        }
+    }
+
     /// Forgets the keys of a workspace that has nothing here any more.
     pub fn forget_workspace(&self, workspace: &WorkspaceId) {
         if workspace.as_str() == NO_WORKSPACE {

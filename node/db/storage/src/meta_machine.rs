@@ -73,11 +73,23 @@ impl Applied {
                 MetaResponse::Done
             }
             MetaCommand::Usage { command: UsageCommand::Read } => MetaResponse::Usage { taken: self.usage.taken().clone() },
+            MetaCommand::HideWorkspace { ref id, .. } => {
+                let id = id.clone();
+                let response = self.state.apply(command);
+                // The sums stay with the workspace, like those of its retired shards.
+                if !self.state.workspaces.contains_key(&id)
+                    && let Some(taken) = self.usage.forget(&id)
+                    && let Some(hidden) = self.state.hidden.get_mut(&self.state.revision)
+                {
+                    hidden.record.retired.add(&taken);
+                }
+                response
+            }
             command => {
                 if let MetaCommand::DeleteWorkspace { id, .. } = &command {
                     self.usage.forget(id);
-                    self.has_deleted = true;
                 }
+                self.has_deleted |= matches!(command, MetaCommand::DeleteWorkspace { .. } | MetaCommand::Hidden { .. });
                 self.state.apply(command)
             }
         }

@@ -1,5 +1,7 @@
 //! Carries out placement on this node: opens the replicas that the meta group puts here, closes and destroys those it no longer does.
 
+mod hidden;
+
 use crate::StorageHandle;
 use crate::keys::early::EarlyKeys;
 use crate::keys::{NO_WORKSPACE, fetch};
@@ -11,6 +13,7 @@ use base::{compute, task};
 use cluster::health::Unavailability;
 use cluster::meta_client;
 use futures::future::{BoxFuture, join_all};
+use hidden::Closing;
 use meta::state::{ReplicaRecord, ReplicaRole, ShardRecord};
 use meta::{MetaCommand, MetaResponse, MetaState};
 use model::planted::{self, Bug};
@@ -110,12 +113,14 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
         let mut changes = node.cluster().meta().watch();
         let mut confirmed = None;
         let mut early_keys = node.keys().seal.encrypts().then(EarlyKeys::default);
+        let mut closing = Closing::default();
         loop {
             let meta = changes.newest();
+            let is_released = closing.follow(&node, &meta).await;
             for workspace in early_keys.iter_mut().flat_map(|keys| keys.outdated(&meta)).collect::<Vec<_>>() {
                 drop_keys(&node, &workspace).await;
             }
-            let mut done = reconcile(&node, &meta, &mut confirmed).await;
+            let mut done = reconcile(&node, &meta, &closing, &mut confirmed).await;
             if early_keys.is_some() && meta.cluster_id.is_some() && is_confirmed(&node, &meta, &mut confirmed).await {
                 early_keys = None;
             }
@@ -127,6 +132,7 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
                     }
                 }
                 () = tokio::time::sleep(RETRY), if !done => {}
+                () = closing.release(), if !is_released => {}
                 () = node.keys().answered() => {}
                 () = node.inspections().revived() => {}
             }
@@ -147,7 +153,7 @@ async fn drop_keys(node: &StorageHandle, workspace: &WorkspaceId) {
 }
 
 /// Brings this node to what `meta` says; answers whether everything is so.
-async fn reconcile(node: &Arc<StorageHandle>, meta: &MetaState, confirmed: &mut Option<u64>) -> bool {
+async fn reconcile(node: &Arc<StorageHandle>, meta: &MetaState, closing: &Closing, confirmed: &mut Option<u64>) -> bool {
     if meta.cluster_id.is_none() {
         return true;
     }
@@ -156,7 +162,8 @@ async fn reconcile(node: &Arc<StorageHandle>, meta: &MetaState, confirmed: &mut 
     let mut done = set_horizon(node, meta, confirmed).await;
     // After a start strays wait for the meta group, which may have no leader yet: only their own successors wait with them.
     let strays = strays(node, meta);
-    let (successors, others) = meta.records().partition(|record| strays.iter().any(|stray| stray.shard.0 == record.shard));
+    let records = meta.records().filter(|record| !closing.blocks(node, record));
+    let (successors, others) = records.partition(|record| strays.iter().any(|stray| stray.shard.0 == record.shard));
     done &= open_all(node, meta, others).await;
     done &= remove_strays(node, meta, strays, confirmed).await;
     done & open_all(node, meta, successors).await
@@ -288,7 +295,7 @@ async fn remove_strays(node: &StorageHandle, meta: &MetaState, strays: Vec<Shard
     }
     let mut done = true;
     for identity in strays {
-        if let Err(e) = destroy(node, &identity).await {
+        if let Err(e) = destroy(node, meta, &identity).await {
             tracing::error!(shard = %identity.shard, replica = %identity.replica, error = %e, "cannot destroy replica");
             done = false;
         }
@@ -299,7 +306,7 @@ async fn remove_strays(node: &StorageHandle, meta: &MetaState, strays: Vec<Shard
 /// Replicas on this disk that `meta` does not put here.
 pub fn strays(node: &StorageHandle, meta: &MetaState) -> Vec<ShardIdentity> {
     let is_listed = |identity: &ShardIdentity| {
-        let replicas = meta.record(identity.shard).map_or(&[][..], |record| &record.replicas);
+        let replicas = meta.record(identity.shard).or_else(|| meta.hidden_shard(identity.shard)).map_or(&[][..], |record| &record.replicas);
         replicas.iter().any(|r| r.replica == identity.replica.0 && r.store == node.cluster().store_id().0)
     };
     node.db().shards().into_iter().filter(|identity| !is_listed(identity)).collect()
@@ -475,13 +482,13 @@ pub fn close(node: &StorageHandle, id: ShardId, replica: ReplicaId) -> BoxFuture
     })
 }
 
-async fn destroy(node: &StorageHandle, stray: &ShardIdentity) -> Result<(), ReconcileError> {
+async fn destroy(node: &StorageHandle, meta: &MetaState, stray: &ShardIdentity) -> Result<(), ReconcileError> {
     let (id, replica) = (stray.shard, stray.replica);
     release(node, id, replica);
     node.cluster().groups().destroy(replica).await?;
     let db = node.db().clone();
     task::blocking(move || db.destroy_shard(id, replica)).await??;
-    if !node.db().shards().iter().any(|other| other.workspace == stray.workspace) {
+    if !node.db().shards().iter().any(|other| other.workspace == stray.workspace && meta.hidden_shard(other.shard).is_none()) {
         node.keys().forget_workspace(&stray.workspace);
     }
     tracing::info!(shard = %id, %replica, "replica destroyed");

@@ -11,6 +11,7 @@ use crate::shard::LocalShard;
 use cluster::ClusterHandle;
 use cluster::meta_client::{MetaError, propose};
 use futures::future::{BoxFuture, join4};
+use meta::hidden::HiddenCommand;
 use meta::removal::{ChangeOrigin, Removal, RemovalCommand, RemovalState, Removed, SELECTORS_BYTES_MAX};
 use meta::state::WorkspaceRecord;
 use meta::{MetaCommand, MetaResponse, MetaState};
@@ -156,6 +157,12 @@ async fn expire_due(node: &ClusterHandle) -> Result<(), MetaError> {
         if service.removals.has_due(safe_ms, is_disk_low) || service.versions.has_due(safe_ms) {
             let origin = ChangeOrigin { now_ms: safe_ms, ..origin(node, None) };
             propose(node, MetaCommand::Removal { id: workspace.id.clone(), origin, command: RemovalCommand::Expire }).await?;
+        }
+    }
+    for (key, hidden) in &meta.hidden {
+        if let Some(cause) = meta.purge_cause(hidden, safe_ms) {
+            tracing::warn!(workspace = hidden.record.id, cause = cause.describe(), "purging a deleted workspace");
+            propose(node, MetaCommand::Hidden { key: *key, command: HiddenCommand::Expire, now_ms: safe_ms }).await?;
         }
     }
     Ok(())

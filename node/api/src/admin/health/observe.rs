@@ -59,6 +59,7 @@ pub(crate) fn notes(node: &ApiHandle, meta: &MetaState, seen: &Observations) -> 
     notes.extend(forward::status::notes(meta));
     notes.extend(key_files::notes(meta));
     notes.extend(crate::admin::undo_api::notes(meta));
+    notes.extend(crate::admin::deletions_api::notes(meta));
     notes.extend(assess::limit_notes(meta, seen));
     let advised = seen.differences.iter().filter(|difference| difference.setting.agreement == Agreement::Should);
     notes.extend(advised.map(|difference| agreement::describe(meta, difference)));

@@ -9,7 +9,8 @@ use meta::gap::{Gap, GapCause};
 /// silences, `?a` one with a gap. `damaged`, `manual` and `future` describe the backup.
 fn plan(keep: usize, backups: &[&str]) -> Plan {
     let manifests: Vec<Manifest> = backups.iter().enumerate().map(|(number, words)| manifest(number, words)).collect();
-    let policy = Policy { keep, keep_deleted_ms: 3, now_ms: backups.len() as i64 - 1, restoring: None, lowered: Vec::new() };
+    let policy =
+        Policy { keep, keep_deleted_ms: 3, now_ms: backups.len() as i64 - 1, restoring: None, lowered: Vec::new(), deleted: Vec::new() };
     policy.plan(manifests.iter().zip(backups.iter().map(|words| words.contains("damaged"))))
 }
 
@@ -87,7 +88,7 @@ fn the_last_backup_that_was_complete_before_a_retention_was_lowered_is_held_for_
     let finished = |(number, words): (usize, &&str)| Manifest { finished_ms: number as i64 + 1, ..manifest(number, words) };
     let manifests: Vec<Manifest> = words.iter().enumerate().map(finished).collect();
     let expired = |now_ms| {
-        let policy = Policy { keep: 1, keep_deleted_ms: 0, now_ms, restoring: None, lowered: vec![("a".into(), 4)] };
+        let policy = Policy { keep: 1, keep_deleted_ms: 0, now_ms, restoring: None, lowered: vec![("a".into(), 4)], deleted: Vec::new() };
         policy.plan(manifests.iter().zip(words.map(|words| words.contains("damaged")))).expired
     };
     assert_eq!(expired(3 + LOWERED_RETENTION_HOLD_MS), ["0", "3", "4", "5"]);
@@ -95,8 +96,20 @@ fn the_last_backup_that_was_complete_before_a_retention_was_lowered_is_held_for_
 }
 
 #[test]
+fn the_last_backup_of_a_deleted_workspace_is_held_for_a_week_although_a_successor_has_its_id() {
+    let finished = |number| Manifest { finished_ms: number as i64 + 1, ..manifest(number, "a") };
+    let manifests: Vec<Manifest> = (0..4).map(finished).collect();
+    let expired = |now_ms| {
+        let policy = Policy { keep: 1, keep_deleted_ms: 0, now_ms, restoring: None, lowered: Vec::new(), deleted: vec![("a".into(), 2)] };
+        policy.plan(manifests.iter().map(|one| (one, false))).expired
+    };
+    assert_eq!(expired(1 + LOWERED_RETENTION_HOLD_MS), ["0", "2"]);
+    assert_eq!(expired(2 + LOWERED_RETENTION_HOLD_MS), ["0", "1", "2"]);
+}
+
+#[test]
 fn a_failed_restore_holds_its_backup() {
     let manifests = [manifest(0, "a"), manifest(1, "a")];
-    let policy = Policy { keep: 1, keep_deleted_ms: 0, now_ms: 1, restoring: Some("0".into()), lowered: Vec::new() };
+    let policy = Policy { keep: 1, keep_deleted_ms: 0, now_ms: 1, restoring: Some("0".into()), lowered: Vec::new(), deleted: Vec::new() };
     assert_eq!(policy.plan(manifests.iter().map(|one| (one, false))).held, [("0".into(), Hold::Restore)].into());
 }

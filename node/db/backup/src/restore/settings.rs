@@ -61,7 +61,7 @@ impl Restoration<'_> {
     }
 
     async fn workspace(&self, target: &Target) -> Result<()> {
-        let mut record = Box::new(WorkspaceRecord { id: target.id.clone(), ..target.settings.record.clone() });
+        let mut record = Box::new(WorkspaceRecord { id: target.id.clone(), incarnation: 0, ..target.settings.record.clone() });
         // Later steps restore these, sealed with the keys that the workspace gets here.
         record.service.scrapers.clear();
         record.service.forwarding = Forwarding::default();

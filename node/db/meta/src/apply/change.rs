@@ -201,6 +201,9 @@ impl MetaState {
     pub(super) fn remove_store(&mut self, store_id: u64) -> MetaResponse {
         let id = store_id.to_string();
         let Some(store) = self.stores.get(&store_id) else { return MetaResponse::NotFound { id } };
+        if let Some(hidden) = self.hidden_needing(store_id).next().filter(|_| store.is_draining) {
+            return MetaResponse::Conflict { id, reason: hidden.why_store_is_needed() };
+        }
         let held = placement::held(self, store_id);
         if held > 0 {
             return MetaResponse::Conflict { id, reason: format!("it still holds {held} replicas: drain it first") };

@@ -17,16 +17,25 @@ impl MetaState {
         MetaResponse::Done
     }
 
-    /// Removes what refers to a deleted workspace. Client tokens with the digest `deletion` stay, so that a repeated request does not
-    /// delete its successor.
-    pub(super) fn release_id(&mut self, deleted: &WorkspaceRecord, deletion: u64) {
-        let id = &deleted.id;
-        let readers = self.workspaces.values().filter(|reader| reader.service.readable_sources().contains(id.as_str()));
-        for reader in readers.map(|reader| reader.id.clone()).collect::<Vec<_>>() {
+    /// Ends the grants of all other workspaces for reading the deleted workspace `id`.
+    pub(super) fn end_grants(&mut self, id: &str) {
+        let reads = |reader: &WorkspaceRecord| reader.id != id && reader.service.readable_sources().contains(id);
+        for reader in self.workspaces.values().filter(|reader| reads(reader)).map(|reader| reader.id.clone()).collect::<Vec<_>>() {
             if let Some(reader) = self.workspaces.get_mut(&reader) {
                 reader.service.retain_sources(|source| source != id);
             }
         }
+        for key in self.hidden.iter().filter(|(_, hidden)| reads(&hidden.record)).map(|(key, _)| *key).collect::<Vec<_>>() {
+            if let Some(hidden) = self.hidden.get_mut(&key) {
+                hidden.record.service.retain_sources(|source| source != id);
+            }
+        }
+    }
+
+    /// Removes the client tokens of a deleted workspace, and blocks its ID. Those with the digest `deletion` stay, so that a repeated
+    /// request does not delete its successor.
+    pub(super) fn release_id(&mut self, deleted: &WorkspaceRecord, deletion: u64) {
+        let id = &deleted.id;
         if self.is_chosen(id) {
             // The token that has generated an ID stays too, so that a repeated request does not create a second workspace.
             let may_be_generated = crate::chosen::check(id).is_err();

@@ -19,7 +19,7 @@ impl MetaState {
                 self.step_back(to.now_ms);
             }
             self.backup.restored_sessions.take_if(|restored| to.now_ms.saturating_sub(restored.at_ms) > SESSION_HELD_MS_MAX);
-            self.backup.forget_lowered_retentions(to.safe_ms.min(to.now_ms));
+            self.backup.forget_holds(to.safe_ms.min(to.now_ms));
             self.revision += 1;
         }
         MetaResponse::Revision { revision: self.revision }
@@ -46,6 +46,7 @@ impl MetaState {
         times.extend(self.backup.last_good.as_mut().map(|(started_ms, _)| started_ms));
         times.extend(self.backup.last_scheduled.as_mut().map(|(started_ms, _)| started_ms));
         times.extend(self.backup.lowered_retentions.values_mut().flatten());
+        times.extend(self.backup.deleted_workspaces.values_mut().flatten());
         times.extend(self.backup.restored_sessions.as_mut().map(|restored| &mut restored.at_ms));
         let mut reshardings = Vec::new();
         self.workspaces.update_all(|workspace| {
@@ -65,6 +66,12 @@ impl MetaState {
             reshardings.extend(pending.map(|pending| (workspace.id.clone(), pending.generation.rev)));
         });
         times.into_iter().for_each(move_back);
+        if self.hidden.values().any(|hidden| is_ahead(hidden.at_ms, now_ms)) {
+            for hidden in self.hidden.values_mut().filter(|hidden| is_ahead(hidden.at_ms, now_ms)) {
+                hidden.until_ms -= hidden.at_ms - now_ms;
+                hidden.at_ms = now_ms;
+            }
+        }
         self.rests.retain(|_, until_ms| until_ms.saturating_sub(now_ms) <= JUMP_MS);
         for (id, rev) in reshardings {
             self.abort_scale(id, rev);

@@ -1,13 +1,20 @@
 //! Wrapped data keys: replaced, and gone.
 
 use crate::keys::{KEYS_MAX, KeyCommand};
+use crate::state::WorkspaceRecord;
 use crate::{LEVEL_KEY_REPAIR, LEVEL_KEYS, MetaResponse, MetaState};
 
 impl MetaState {
     pub(super) fn change_keys(&mut self, command: KeyCommand) -> MetaResponse {
         match command {
             KeyCommand::Replace { id, replaces, wrapped_key, kms_key_arn, history } => {
-                let Some(workspace) = self.workspaces.get_mut(&id) else {
+                // A rotation of the key file includes hidden workspaces.
+                let is_meant =
+                    |record: &WorkspaceRecord| record.wrapped_key.as_ref().is_some_and(|key| [&replaces, &wrapped_key].contains(&key));
+                let hidden = self.hidden_with_id(&id).find(|(_, hidden)| is_meant(&hidden.record)).map(|(key, _)| key);
+                let hidden = hidden.filter(|_| !self.workspaces.get(&id).is_some_and(is_meant));
+                let hidden = hidden.and_then(|key| self.hidden.get_mut(&key)).map(|hidden| &mut hidden.record);
+                let Some(workspace) = hidden.or_else(|| self.workspaces.get_mut(&id)) else {
                     self.refuse_wrapped_key();
                     return MetaResponse::NotFound { id };
                 };

@@ -14,11 +14,16 @@ impl MetaState {
     /// Whether a replica of a workspace is on a reachable node with less than twice its reserve of disk space.
     #[must_use]
     pub fn is_disk_low(&self, workspace: &WorkspaceRecord) -> bool {
-        let is_low = |store: u64| {
-            !self.silent.contains(&store) && self.stores.get(&store).and_then(|record| record.disk).is_some_and(|disk| disk.is_short())
-        };
         let shards = workspace.all_shards();
-        shards.iter().filter_map(|shard| self.shards.get(shard)).flat_map(|shard| &shard.replicas).any(|replica| is_low(replica.store))
+        shards
+            .iter()
+            .filter_map(|shard| self.shards.get(shard))
+            .flat_map(|shard| &shard.replicas)
+            .any(|replica| self.is_low_on_disk(replica.store))
+    }
+
+    pub(crate) fn is_low_on_disk(&self, store: u64) -> bool {
+        !self.silent.contains(&store) && self.stores.get(&store).and_then(|record| record.disk).is_some_and(|disk| disk.is_short())
     }
 
     /// The retention flags of the nodes of `flotilla prometheus` for a workspace, by store.

@@ -47,7 +47,8 @@ impl MetaState {
         }
         if changed.service.rule_authors != known.service.rule_authors {
             // A source may have been deleted since it was admitted.
-            changed.service.retain_sources(|source| self.workspaces.contains_key(source));
+            let is_hidden = |source: &str| self.hidden_with_id(source).any(|(_, hidden)| hidden.is_last_holder);
+            changed.service.retain_sources(|source| self.workspaces.contains_key(source) || is_hidden(source));
         }
         if self.level >= LEVEL_CONDITIONAL && changed.service.rule_settings != known.service.rule_settings {
             changed.service.rule_settings_revision = if changed.service.rule_settings.is_some() { self.revision + 1 } else { 0 };

@@ -3,6 +3,7 @@
 //! The large maps are compared by entry, and everything else as JSON, so a new field needs no code here.
 
 use super::{MetaState, ShardRecord, SharedMap, TokenRecord, WorkspaceRecord};
+use crate::hidden::HiddenWorkspace;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -25,6 +26,8 @@ pub struct Version {
 pub struct Delta {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     workspaces: Vec<(String, Option<WorkspaceRecord>)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    hidden: Vec<(u64, Option<HiddenWorkspace>)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     shards: Vec<(u64, Option<ShardRecord>)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -97,8 +100,8 @@ impl MetaState {
 
     /// Returns the fields that [`Delta::other`] covers.
     fn other_fields(&self) -> Self {
-        let (workspaces, shards, tokens, directory) = Default::default();
-        Self { workspaces, shards, tokens, directory, ..self.clone() }
+        let (workspaces, hidden, shards, tokens, directory) = Default::default();
+        Self { workspaces, hidden, shards, tokens, directory, ..self.clone() }
     }
 }
 
@@ -110,6 +113,7 @@ impl Delta {
     pub fn between(before: &MetaState, after: &MetaState) -> serde_json::Result<Self> {
         Ok(Self {
             workspaces: changes(&before.workspaces, &after.workspaces),
+            hidden: changes(&before.hidden, &after.hidden),
             shards: changes(&before.shards, &after.shards),
             tokens: changes(&before.tokens, &after.tokens),
             directory: Patch::between(&before.directory, &after.directory)?,
@@ -124,6 +128,7 @@ impl Delta {
     pub fn apply(self, before: &MetaState) -> serde_json::Result<MetaState> {
         Ok(MetaState {
             workspaces: changed(&before.workspaces, self.workspaces),
+            hidden: changed(&before.hidden, self.hidden),
             shards: changed(&before.shards, self.shards),
             tokens: changed(&before.tokens, self.tokens),
             directory: Patch::apply(self.directory, before.directory.clone())?,

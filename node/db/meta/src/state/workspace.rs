@@ -53,6 +53,9 @@ pub struct WorkspaceRecord {
     /// The control group that holds the state of its rules and its Alertmanager. Assigned on first use, and never changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub control_group: Option<u64>,
+    /// Tells it from all other workspaces that have had its ID. 0 if it is built in, or was created before the cluster's level was 13.
+    #[serde(default, skip_serializing_if = "super::is_zero")]
+    pub incarnation: u64,
 }
 
 /// One generation of a shard map.
@@ -118,6 +121,12 @@ impl WorkspaceRecord {
     /// The record is no shard map: a broken invariant of the meta group.
     pub fn generation_list(&self) -> Result<GenerationList, GenerationError> {
         GenerationList::new(self.generations.iter().map(Generation::from).collect())
+    }
+
+    /// The key of its state in its control group. A hidden workspace with the same ID has another one.
+    #[must_use]
+    pub fn state_key(&self) -> String {
+        if self.incarnation == 0 { self.id.clone() } else { format!("{}/{}", self.id, self.incarnation) }
     }
 
     /// The longest retention that an undo can bring back, which is at least the present one. Nothing within it may be dropped.

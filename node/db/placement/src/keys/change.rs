@@ -116,7 +116,7 @@ pub fn rewrap_with_current_key<'a>(node: &'a PlacementHandle, meta: &'a MetaStat
         let node_keys = node.storage().keys();
         let active = node_keys.active_id();
         let outdated: Vec<&WorkspaceRecord> =
-            meta.workspaces.values().filter(|record| node_keys.workspace_key_id(record).is_some_and(|id| id != active)).collect();
+            meta.stored_workspaces().filter(|record| node_keys.workspace_key_id(record).is_some_and(|id| id != active)).collect();
         for record in outdated {
             let mut keys = node_keys.open_keys(record).await?;
             let mut made_ms = record.key_made_ms();

@@ -68,7 +68,7 @@ impl NodeKeys {
     /// Returns the IDs of the keys in the key file that wrap something in the meta state. O(workspaces + access keys).
     #[must_use]
     pub fn needed_by(&self, meta: &MetaState) -> BTreeSet<String> {
-        let of_workspaces = meta.workspaces.values().filter_map(|record| self.workspace_key_id(record));
+        let of_workspaces = meta.stored_workspaces().filter_map(|record| self.workspace_key_id(record));
         let of_secrets = secrets::stored(meta).filter_map(|secret| self.secret_key_id(&secret.purpose, secret.sealed.as_bytes()));
         of_workspaces.chain(of_secrets).collect()
     }

@@ -2,8 +2,11 @@
 
 use cluster::ClusterHandle;
 use meta::MetaState;
+use meta::hidden::HiddenWorkspace;
 use meta::removal::{Removal, RemovalState, Removed};
+use meta::state::WorkspaceRecord;
 use model::time::{format_duration, format_time};
+use std::collections::BTreeSet;
 
 /// Says in words what a removal hides.
 #[must_use]
@@ -37,13 +40,28 @@ pub(super) async fn run(node: &ClusterHandle) {
             let is_news = |removal: &&Removal| before.map_or(removal.is_pending(), |before| before.get(removal.id) != Some(removal));
             workspace.service.removals.list.iter().filter(is_news).for_each(|removal| log(id, removal));
         }
-        for id in known.workspaces.keys().filter(|id| !meta.workspaces.contains_key(*id)) {
-            tracing::info!(workspace = id, "a workspace is deleted with all its samples");
-        }
+        log_deletions(&known, &meta);
         known = meta;
         if !changes.changed().await {
             return;
         }
+    }
+}
+
+fn log_deletions(known: &MetaState, meta: &MetaState) {
+    for (key, hidden) in meta.hidden.changes_since(&known.hidden) {
+        if let Some(HiddenWorkspace { record, removal, author, until_ms, .. }) = hidden.filter(|_| !known.hidden.contains_key(key)) {
+            let until = format_time(*until_ms);
+            tracing::warn!(workspace = record.id, removal, author, until, "a workspace is deleted; `flotilla ctl undo` brings it back");
+        }
+    }
+    let exists = |record: &WorkspaceRecord| meta.workspaces.get(&record.id).is_some_and(|now| now.placement_key == record.placement_key);
+    for hidden in known.hidden.values().filter(|hidden| exists(&hidden.record)) {
+        tracing::info!(workspace = hidden.record.id, removal = hidden.removal, "the deletion of a workspace is undone");
+    }
+    let hidden: BTreeSet<u64> = meta.hidden.values().map(|hidden| hidden.record.placement_key).collect();
+    for record in known.stored_workspaces().filter(|record| !exists(record) && !hidden.contains(&record.placement_key)) {
+        tracing::info!(workspace = record.id, "a workspace is erased with all its samples");
     }
 }
 

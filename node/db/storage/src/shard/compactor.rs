@@ -74,7 +74,7 @@ struct Pause(Duration);
 /// Does what is due for one replica.
 async fn tend(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> Result<(), Pause> {
     // A full disk has no room for a second copy of a day.
-    if node.cluster().disk_state().is_full() {
+    if node.cluster().disk_state().is_full() || local.closed.is_cancelled() {
         return Ok(());
     }
     if let Some((day, _)) = local.shard.damaged_days().into_iter().max_by_key(|(_, has_samples)| *has_samples) {

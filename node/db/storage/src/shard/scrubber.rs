@@ -112,12 +112,16 @@ async fn finish_pass(node: &Arc<StorageHandle>, pass: &mut Pass, period: Duratio
     let clock = node.cluster().clock();
     let began_ms = *pass.began_ms.get_or_insert(clock.now_ms());
     let mut unstored = Duration::ZERO;
-    for local in node.shards().all().iter().filter(|local| local.id.0 >= pass.shard).cloned().collect::<Vec<_>>() {
-        if local.id.0 > pass.shard {
-            (pass.shard, pass.part) = (local.id.0, None);
+    let shards: Vec<ShardId> = node.shards().all().iter().map(|local| local.id).filter(|id| id.0 >= pass.shard).collect();
+    for shard in shards {
+        if shard.0 > pass.shard {
+            (pass.shard, pass.part) = (shard.0, None);
         }
-        loop {
-            let Ok(found) = next(node, &local, pass.part.map(|(day, part)| (Day(day), part))).await else {
+        // A pause holds no replica, which may be closed meanwhile.
+        while let Some(local) = node.shards().get(shard) {
+            let found = next(node, &local, pass.part.map(|(day, part)| (Day(day), part))).await;
+            drop(local);
+            let Ok(found) = found else {
                 if node.cluster().is_shutting_down() {
                     return std::future::pending().await;
                 }

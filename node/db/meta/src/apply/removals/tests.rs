@@ -155,6 +155,20 @@ fn c1_at_level_12_too_many_deletes_make_the_oldest_final_and_spare_a_lowered_ret
 }
 
 #[test]
+fn c14_no_number_of_retention_changes_ends_a_window_from_level_13_on() {
+    for (level, is_kept) in [(12, false), (LEVEL, true)] {
+        let mut cluster = Cluster::new();
+        cluster.state.level = level;
+        for days in (170..300).rev() {
+            cluster.retain(days.into());
+            cluster.put_rule(days - 100);
+        }
+        assert_eq!(cluster.states() == [Pending; 260], is_kept);
+        assert_eq!(cluster.days()[1] == 300, is_kept);
+    }
+}
+
+#[test]
 fn c14_a_low_disk_makes_everything_final() {
     let mut cluster = Cluster::new();
     let report = |cluster: &mut Cluster, free_bytes| {
