@@ -73,7 +73,8 @@ async fn put_sample(node: Node<'_>, time_ms: i64, value: f64) {
 async fn put_silence(node: Node<'_>, comment: &str) {
     let (now_ms, matcher) = (node.cluster.now_ms(), json!({"name": "alertname", "value": "Other", "isRegex": false}));
     let silence = json!({
-        "matchers": [matcher], "startsAt": format_time(now_ms), "endsAt": format_time(now_ms + DAY_MS), "createdBy": "test", "comment": comment,
+        "matchers": [matcher], "startsAt": format_time(now_ms), "endsAt": format_time(now_ms + DAY_MS),
+        "createdBy": "test", "comment": comment,
     });
     call(node, "POST", SILENCES, &silence.to_string()).await.assert_status(200);
 }
@@ -154,7 +155,8 @@ fn c14_a_deleted_workspace_pauses_and_all_of_it_works_again_after_restarts_and_a
         call(one, "PUT", &format!("{TEAM}/forwarding"), FORWARDING).await.assert_status(200);
         let described = call(one, "GET", TEAM, "").await.json()["workspace"].take();
         let scraper = json!({
-            "source": {"eksConfiguration": {"clusterArn": "arn:aws:eks:us-east-1:000000000000:cluster/lab", "subnetIds": ["subnet-1"]}}, "scrapeConfiguration": {"configurationBlob": SCRAPE_CONFIG},
+            "source": {"eksConfiguration": {"clusterArn": "arn:aws:eks:us-east-1:000000000000:cluster/lab", "subnetIds": ["subnet-1"]}},
+            "scrapeConfiguration": {"configurationBlob": SCRAPE_CONFIG},
             "destination": {"ampConfiguration": {"workspaceArn": described["arn"]}},
         });
         call(one, "POST", "/scrapers", &scraper.to_string()).await.assert_status(202);

@@ -237,6 +237,7 @@ fn is_kept(endpoint: Endpoint) -> bool {
             | E::Cluster(C::ScaleWorkspace | C::CancelScale | C::RotateKey | C::RewrapKey)
             | E::Cluster(C::ConfirmTime | C::DrainNode | C::RemoveNode | C::MoveShard | C::LeadShard | C::CancelOperator)
             | E::Cluster(C::TakeStopLease | C::WaitToStop)
+            | E::Cluster(C::ListDeletions | C::UndoDeletion | C::PurgeDeletion)
             | E::Import(ImportEndpoint::Chunks | ImportEndpoint::Lines)
             | E::Prometheus(P::DeleteSeries | P::CleanTombstones | P::CancelQuery)
             | E::OtlpSettings

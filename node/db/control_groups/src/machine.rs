@@ -38,7 +38,7 @@ impl<S: State> Machines<S> {
         }))
     }
 
-    /// Reads what `replica` has applied for the workspace with this state key, which may be outdated. Returns `None` if the replica is not open.
+    /// Reads what `replica` has applied under a workspace's state key, which may be outdated. Returns `None` if the replica is not open.
     pub fn read_stale<T>(&self, replica: ReplicaId, workspace: &str, read: impl FnOnce(&S) -> T) -> Option<T> {
         let machine = self.get(replica)?;
         let applied = machine.applied.read();

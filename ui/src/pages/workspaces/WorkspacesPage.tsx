@@ -57,8 +57,8 @@ function Details({ name }: { name: string }) {
   };
   const deletion = may("aps:DeleteWorkspace") && !BUILT_IN.includes(workspace) && (
     <ActionDialog isDangerous label="Delete workspace" title="Delete this workspace?" confirm="Delete" action={remove}>
-      All samples, rules, silences and saved pages of the workspace are deleted. An operator can undo this with{" "}
-      <code>flotilla ctl undo</code> until the undo window ends, by default after a day.
+      All samples, rules, silences and saved pages of the workspace are deleted. An operator can undo this with the command flotilla ctl
+      undo until the undo window ends, by default after a day.
       <TextInput data-autofocus name="name" label={`Type ${name} to confirm`} required />
     </ActionDialog>
   );
