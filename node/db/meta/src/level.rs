@@ -101,5 +101,6 @@ pub const LEVEL_RECENT_SCRAPES: u32 = 13;
 /// A node may send the alerts of a control group that cannot commit, because any leader of that group can take over from it.
 pub const LEVEL_MINORITY_ALERTS: u32 = 13;
 
-/// No undo shortens a retention rule, a delete ends no other one's window, and versions outlast bursts and know of deletions.
+/// No undo shortens a retention rule, a removal ends no other one's window, versions outlast bursts and know of deletions, and a deleted
+/// workspace is hidden first.
 pub const LEVEL_SAFE_UNDO: u32 = 13;

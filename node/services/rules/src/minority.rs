@@ -30,7 +30,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
 const ROUND: Duration = Duration::from_secs(1);
 /// How long a round waits for the leader of a group.
@@ -69,7 +68,7 @@ pub fn run(node: Arc<RulesHandle>, replicas: Arc<dyn LocalReplicas<WorkspaceStat
             let has_stood_still = now_ms - std::mem::replace(&mut last_ms, now_ms) > STANDSTILL_MS_MAX;
             let may_act = !has_stood_still && may_act(&node, &meta);
             node.copies.0.lock().retain(|id, leader| {
-                if !may_act || meta.workspaces.get(id).is_none_or(|workspace| workspace.control_group != Some(leader.group().0)) {
+                if !may_act || meta.workspaces.get(id).is_none_or(|workspace| workspace.state_key() != leader.state_key()) {
                     leader.ended().cancel();
                 }
                 !leader.ended().is_cancelled()
@@ -153,18 +152,19 @@ impl WatchedGroup {
             return Vec::new();
         };
         let has_rules = |workspace: &&WorkspaceRecord| workspace.control_group == Some(self.id.0) && !workspace.service.rules.is_empty();
-        let ids = meta.workspaces.values().filter(has_rules).map(|workspace| &workspace.id);
-        let lacking: Vec<&String> = ids.filter(|id| node.copies.get(id).is_none()).collect();
+        let mut lacking: Vec<&WorkspaceRecord> = meta.workspaces.values().filter(has_rules).collect();
+        lacking.retain(|workspace| node.copies.get(&workspace.id).is_none());
         let Some(first) = lacking.first() else { return Vec::new() };
-        if handover::has_copy(node, &others, first).await {
+        if handover::has_copy(node, &others, &first.id).await {
             return Vec::new();
         }
         let mut made = Vec::new();
         replicas.read(self.id, &mut |group| {
-            for id in &lacking {
-                let origin = copy::Origin { workspace: (*id).clone(), group: self.id, start_ms, cause };
-                let copy = StateCopy::new(node, origin, group.workspaces.get(*id).unwrap_or(&WorkspaceState::default()));
-                made.push(Arc::new(Leader::of_copy(Arc::new(copy), CancellationToken::new())));
+            for workspace in &lacking {
+                let (key, empty) = (workspace.state_key(), WorkspaceState::default());
+                let origin = copy::Origin { workspace: workspace.id.clone(), group: self.id, start_ms, cause };
+                let copy = StateCopy::new(node, origin, key.clone(), group.workspaces.get(&key).unwrap_or(&empty));
+                made.push(Arc::new(Leader::of_copy(workspace, Arc::new(copy))));
             }
         });
         if !made.is_empty() {

@@ -7,6 +7,7 @@ use crate::minority::handover::Settlement;
 use crate::{RulesHandle, alertmanager, evaluator};
 use db_client::CallError;
 use db_client::leadership::Leadership;
+use meta::state::WorkspaceRecord;
 use std::ops::Deref;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
@@ -23,9 +24,9 @@ pub struct Leader {
 }
 
 impl Leader {
-    /// Leads a copy of the state, until `ended` is cancelled.
-    pub(crate) fn of_copy(copy: Arc<StateCopy>, ended: CancellationToken) -> Self {
-        let leadership = Leadership::new(copy.origin.workspace.clone(), Arc::<StateCopy>::clone(&copy), ended);
+    /// Leads a copy of the state of a workspace.
+    pub(crate) fn of_copy(workspace: &WorkspaceRecord, copy: Arc<StateCopy>) -> Self {
+        let leadership = Leadership::new(workspace, Arc::<StateCopy>::clone(&copy), CancellationToken::new());
         Self { copy: Some(copy), ..leadership.into() }
     }
 

@@ -229,7 +229,7 @@ async fn serve(node: &Arc<RulesHandle>, workspace: &str, payload: &[u8]) -> Resu
             reply(())
         }
         Message::PoolReport => reply(pool::report(node)),
-        Message::HasCopy => reply(node.copies.get(workspace).is_some()),
+        Message::HasCopy => reply(node.copies.get(workspace).is_some_and(|copy| !copy.ended().is_cancelled())),
         Message::Handover(round) => reply(Box::pin(handover::serve(node, &*leader()?, round)).await?),
         Message::TestEmergencyWebhook => reply(Box::pin(emergency::test_own(node)).await.err().map(|error| error.to_string())),
         Message::Task(task) => reply(evaluator::execute(node, workspace, task).await),

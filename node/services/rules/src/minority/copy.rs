@@ -60,7 +60,7 @@ pub(crate) struct StateCopy {
 }
 
 impl StateCopy {
-    pub(super) fn new(node: &RulesHandle, origin: Origin, replica: &WorkspaceState) -> Self {
+    pub(super) fn new(node: &RulesHandle, origin: Origin, state_key: String, replica: &WorkspaceState) -> Self {
         let (evaluator, mut alertmanager) = (replica.evaluator.clone(), replica.alertmanager.clone());
         // Their clients cannot repeat the posted alerts, which would otherwise resolve.
         let prolongation = alertmanager::Command::ProlongAlerts { revision: alertmanager.alerts_revision(), until_ms: NEVER };
@@ -70,7 +70,7 @@ impl StateCopy {
         let fired = evaluator.alerts().filter(|alert| alert.lifecycle.fired_at_ms.is_some());
         let inherited = fired.map(|alert| (alert.key(), alert.lifecycle.fired_at_ms)).collect();
         let state = WorkspaceState { time_ms: replica.time_ms, evaluator, alertmanager, ..WorkspaceState::default() };
-        let group = GroupState { workspaces: [(origin.workspace.clone(), state)].into() };
+        let group = GroupState { workspaces: [(state_key, state)].into() };
         let reason = if origin.cause == Unwritable::NoDiskSpace { "the disks of its cluster are full" } else { "it is in a minority" };
         let name = &node.local.config().node.name;
         Self {
