@@ -53,7 +53,7 @@ pub(crate) async fn answer(
 ) -> Result<Response, ApiError> {
     let params = Params::new(query, None)?;
     let mut data = match endpoint {
-        BackupEndpoint::List => json!(list::shown(node, &archive::list(&store::open(node.cluster().config()).await?).await?)),
+        BackupEndpoint::List => json!(list::shown(node, &archive::list(&store::open(node.cluster()).await?).await?)),
         BackupEndpoint::Jobs => {
             let meta = node.cluster().meta().get();
             meta.backup.jobs.iter().map(|job| json!(shown(&meta, job))).collect()
@@ -102,7 +102,7 @@ async fn task(node: &ApiHandle, endpoint: BackupEndpoint, id: &str, params: &Par
             workspace => Ok(Task::Create { workspace, is_scheduled: false }),
         };
     }
-    let (store, meta) = (store::open(node.cluster().config()).await?, node.cluster().meta().get());
+    let (store, meta) = (store::open(node.cluster()).await?, node.cluster().meta().get());
     let catalog = &meta.backup.catalog;
     match endpoint {
         BackupEndpoint::Restore => {

@@ -135,7 +135,7 @@ pub fn data_keys<'a>(node: &'a StorageHandle, workspace: &'a str, id: Option<&'a
             let meta = Box::pin(cluster::meta_client::newest(node.cluster())).await.map_err(BackupError::unavailable)?;
             return workspace_keys(node, meta.workspaces.get(workspace).ok_or_else(|| not_found("this cluster"))?).await;
         };
-        let archive = Archive::open(node, &store::open(node.cluster().config()).await?, id).await?;
+        let archive = Archive::open(node, &store::open(node.cluster()).await?, id).await?;
         let entry =
             archive.manifest.workspaces.iter().find(|entry| entry.id == workspace).ok_or_else(|| not_found(&format!("backup {id}")))?;
         workspace_keys(node, &archive.settings(entry).await?.record).await

@@ -57,6 +57,9 @@ pub(crate) async fn run(attempt: &Attempt, backup: Option<&str>) -> Result<()> {
         }
     }
     inventory.record(attempt).await?;
+    // The folders go with the last backup.
+    let store = &store.in_use(!inventory.backups.is_empty());
+    removal.store = store;
     // These hold the wrapped keys, and go first.
     let orphans = folders.iter().filter(|(id, _)| !inventory.backups.contains_key(*id) && !inventory.vanished.contains(*id));
     for (name, bytes) in orphans.flat_map(|(_, objects)| objects) {

@@ -77,7 +77,7 @@ pub(crate) struct Attempt {
 
 impl Attempt {
     pub(crate) async fn begin(node: &Arc<BackupHandle>, job: &Job) -> Result<Self> {
-        Ok(Self { node: Arc::clone(node), store: store::open_for_job(node.cluster().config()).await?, job: job.clone() })
+        Ok(Self { node: Arc::clone(node), store: store::open_for_job(node.cluster(), &job.task).await?, job: job.clone() })
     }
 
     /// This cluster's folder. No job writes or deletes outside it.

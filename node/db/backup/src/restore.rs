@@ -58,12 +58,24 @@ struct Restoration<'a> {
     progress: Progress,
     /// The workspaces that this attempt leaves out. `progress` also lists those of earlier attempts, until they have caught up.
     left_out: BTreeSet<String>,
+    /// The workspaces of which this attempt has read samples.
+    with_samples: BTreeSet<String>,
+    /// The workspaces whose damaged settings were skipped, and everything else with them.
+    without_settings: Vec<String>,
 }
 
 pub(crate) async fn run(attempt: &Attempt, parameters: &Restore) -> Result<()> {
     let archive = &Archive::open(attempt.node.storage(), &attempt.store, &parameters.backup).await?;
     let now_ms = attempt.node.cluster().time().now().map_err(BackupError::unavailable)?;
-    let mut restoration = Restoration { attempt, archive, parameters, progress: attempt.job.progress.clone(), left_out: BTreeSet::new() };
+    let mut restoration = Restoration {
+        attempt,
+        archive,
+        parameters,
+        progress: attempt.job.progress.clone(),
+        left_out: BTreeSet::new(),
+        with_samples: BTreeSet::new(),
+        without_settings: Vec::new(),
+    };
     let (targets, items) = restoration.plan(now_ms).boxed().await?;
     if attempt.job.workspaces.is_empty() && !parameters.skips_expired {
         retention::check(&targets, archive.manifest.started_ms, now_ms)?;
@@ -176,6 +188,7 @@ impl Restoration<'_> {
                 self.progress.expired_samples += expired;
                 self.progress.future_samples += future;
                 has_damage |= imported.is_none();
+                self.with_samples.extend(imported.map(|_| target.id.clone()));
             }
             if has_damage {
                 self.add_gap(&target.id, Gap::new(day, GapCause::DamagedBackup)).await?;

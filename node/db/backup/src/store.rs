@@ -4,6 +4,8 @@ use crate::error::{BackupError, Result};
 use crate::metrics;
 use base::config::Config;
 use base::task;
+use cluster::ClusterHandle;
+use meta::backup::Task;
 pub use objects::Store;
 use std::time::Duration;
 
@@ -14,13 +16,20 @@ const REQUEST_RETRY_PERIOD: Duration = Duration::from_secs(20);
 ///
 /// # Errors
 /// No store is configured, the folder does not exist, or a CA or key file cannot be used.
-pub async fn open(config: &Config) -> Result<Store> {
-    open_with(config, config.backup.store.timeout.min(REQUEST_RETRY_PERIOD)).await
+pub async fn open(node: &ClusterHandle) -> Result<Store> {
+    let store = open_with(node.config(), node.config().backup.store.timeout.min(REQUEST_RETRY_PERIOD)).await?;
+    Ok(store.in_use(has_backups(node)))
 }
 
 /// As [`open`], but each operation is retried for the whole timeout.
-pub(crate) async fn open_for_job(config: &Config) -> Result<Store> {
-    open_with(config, config.backup.store.timeout).await
+pub(crate) async fn open_for_job(node: &ClusterHandle, task: &Task) -> Result<Store> {
+    let store = open_with(node.config(), node.config().backup.store.timeout).await?;
+    // These have found their backup, which may be that of another cluster.
+    Ok(store.in_use(has_backups(node) || matches!(task, Task::Verify { .. } | Task::Restore(_))))
+}
+
+fn has_backups(node: &ClusterHandle) -> bool {
+    !node.meta().get().backup.catalog.backups.is_empty()
 }
 
 async fn open_with(config: &Config, retry_period: Duration) -> Result<Store> {

@@ -26,10 +26,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::{self, Display};
 use std::ops::Range;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use transport::Retries;
+use walk::Root;
 
 /// Bytes of an object that are read. Segments and documents are far smaller.
 const OBJECT_BYTES_MAX: usize = 128 << 20;
@@ -51,7 +51,7 @@ pub struct Store {
     retries: Retries,
     count_written: fn(u64),
     /// The root of a folder store.
-    directory: Option<Arc<PathBuf>>,
+    directory: Option<Arc<Root>>,
 }
 
 impl Store {
@@ -90,7 +90,7 @@ impl Store {
             BackupLocation::Folder(path) => match LocalFileSystem::new_with_prefix(path) {
                 Ok(folder) => {
                     let store = root(Arc::new(folder.with_fsync(true).with_automatic_cleanup(true)));
-                    Ok(Self { directory: Some(Arc::new(path.clone())), ..store })
+                    Ok(Self { directory: Some(Arc::new(Root { path: path.clone(), is_in_use: false })), ..store })
                 }
                 Err(error) => Err(failed(config.name, "open", &path.display().to_string(), error)),
             },
@@ -110,6 +110,13 @@ impl Store {
     #[must_use]
     pub fn within(&self, folder: &str) -> Self {
         Self { folder: format!("{}{folder}/", self.folder), ..self.clone() }
+    }
+
+    /// Says whether the store is known to have objects. A directory without folders is then unreachable, like an empty mount point.
+    #[must_use]
+    pub fn in_use(&self, is_in_use: bool) -> Self {
+        let directory = self.directory.as_ref().map(|root| Arc::new(Root { path: root.path.clone(), is_in_use }));
+        Self { directory, ..self.clone() }
     }
 
     fn path(&self, name: &str) -> Path {

@@ -24,15 +24,15 @@ impl Operator {
         eventually("the backups are listed", || self.ctl("backup list").ok()?.as_array().cloned())
     }
 
-    fn listed(&self, backup: &str) -> Value {
+    pub(super) fn listed(&self, backup: &str) -> Value {
         self.backups().into_iter().find(|one| one["id"] == backup).unwrap()
     }
 
-    fn failure(&self, args: &str) -> String {
+    pub(super) fn failure(&self, args: &str) -> String {
         self.ctl(&format!("backup {args} --wait")).unwrap_err()
     }
 
-    fn warnings(&self) -> String {
+    pub(super) fn warnings(&self) -> String {
         eventually("the status is shown", || self.ctl("status").ok())["warnings"].to_string()
     }
 
@@ -253,6 +253,7 @@ async fn a_needed_backup_is_not_forgotten_and_a_missing_one_is_not_skipped() {
     assert!(operator.failure(restore).contains(&damaged));
 
     fs::remove_dir_all(&own).unwrap();
+    fs::create_dir(&own).unwrap();
     assert!(operator.failure("verify").contains(&format!("there is no backup {backup}")));
     assert!(operator.warnings().contains("no complete and undamaged backup"));
 }

@@ -110,6 +110,56 @@ async fn damage_is_named_and_the_rest_is_restored_on_request() {
 }
 
 #[tokio::test]
+async fn skipping_damage_fails_if_it_leaves_no_sample() {
+    let store = tempfile::tempdir().unwrap();
+    let site = BackupCluster::start(1, &[folder_flag(&store)]);
+    let operator = &site.operator;
+    let first_ms = operator.import_history("default").await;
+    operator.job("create");
+    let remove =
+        |day: i64| day_files(store.path(), "default", first_ms + day * DAY_MS).iter().for_each(|path| fs::remove_file(path).unwrap());
+    let restore = "restore --workspace default --as copy --skip-damaged";
+    [1, 2, 3].into_iter().for_each(remove);
+    let copy = operator.job(restore)["workspaces"][0].as_str().unwrap().to_owned();
+    assert!(count(&operator.contents(&copy).await) > 0, "the oldest day is left");
+
+    remove(0);
+    for command in [restore, "resume --skip-damaged"] {
+        let failure = operator.failure(command);
+        assert!(failure.contains("damage has left no sample of workspace"), "{failure}");
+    }
+}
+
+#[tokio::test]
+async fn an_empty_mount_point_is_unreachable_until_its_volume_is_back_or_given_up() {
+    let (store, volume) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let site = BackupCluster::start(1, &[folder_flag(&store)]);
+    let operator = &site.operator;
+    operator.import_history("default").await;
+    let (whole, backup) = (operator.contents("default").await, operator.job("create"));
+    let cluster = operator.listed(id(&backup))["cluster"].as_str().unwrap().to_owned();
+    let (mounted, away) = (store.path().join(&cluster), volume.path().join(&cluster));
+    fs::rename(&mounted, &away).unwrap();
+    let restore = "restore --workspace default --as copy --skip-damaged";
+    for command in ["verify", "create", &format!("forget {}", id(&backup)), restore] {
+        let failure = operator.failure(command);
+        assert!(failure.contains("mount its volume"), "{command}: {failure}");
+    }
+    assert!(operator.ctl("backup list").unwrap_err().contains("mount its volume"));
+    assert!(!operator.warnings().contains("no complete and undamaged backup"));
+    assert_eq!(fs::read_dir(store.path()).unwrap().count(), 0);
+
+    fs::rename(&away, &mounted).unwrap();
+    operator.job("verify");
+    assert_eq!(operator.contents(operator.job(restore)["workspaces"][0].as_str().unwrap()).await, whole);
+
+    fs::rename(&mounted, &away).unwrap();
+    fs::create_dir(store.path().join("new")).unwrap();
+    operator.job("create");
+    operator.job("verify");
+}
+
+#[tokio::test]
 async fn the_schedule_keeps_the_newest_backups() {
     let store = tempfile::tempdir().unwrap();
     let site = BackupCluster::start(1, &[folder_flag(&store), "--backup.interval=2s".into(), "--backup.keep=2".into()]);

@@ -5,10 +5,11 @@ use super::request::has_series;
 use super::{Restoration, choice, retention};
 use crate::archive;
 use crate::error::{BackupError, Result};
-use meta::backup::{BackupCommand, LeftOut};
+use meta::backup::{BackupCommand, Cursor, LeftOut};
 use meta::gap::{Gap, GapCause};
 use meta::state::WorkspaceRecord;
 use model::Timestamp;
+use objects::format::day::hull;
 
 /// Workspaces that the error of an incomplete restore names. The job lists all of them.
 const NAMED_MAX: usize = 10;
@@ -70,16 +71,30 @@ impl Restoration<'_> {
         }
     }
 
+    /// Whether skipping damage has left none of the samples that the backup has of a workspace.
+    async fn has_lost_all(&self, target: &Target, record: &WorkspaceRecord) -> Result<bool> {
+        let is_skipped = |gap: &&Gap| gap.cause == GapCause::DamagedBackup && !target.settings.record.service.gaps.contains(gap);
+        let skipped = record.service.gaps.iter().filter(is_skipped).map(|gap| (gap.first_ms, gap.last_ms)).reduce(hull);
+        let is_unread = self.parameters.skips_damaged && !self.with_samples.contains(&target.id);
+        let Some(skipped) = skipped.filter(|_| is_unread) else { return Ok(false) };
+        // An earlier attempt may have restored some.
+        let has_begun = self.position(&target.id).is_some_and(|cursor| cursor != Cursor::default());
+        Ok(!has_begun || !has_series(self.attempt.node.storage(), record, target.range.unwrap_or(skipped)).await?)
+    }
+
     /// Fails the restore if anything is missing that the operator has not agreed to do without.
     pub(super) async fn ensure_complete(&self, targets: &[Target], now_ms: Timestamp) -> Result<()> {
         let (node, mut problems) = (&self.attempt.node, Vec::new());
         let left_out: Vec<&str> = self.left_out.iter().map(String::as_str).collect();
         problems.extend(names(&left_out).map(|names| format!("it left out {names}")));
-        let mut with_gaps = Vec::new();
+        let (mut with_gaps, mut lost) = (Vec::new(), Vec::from_iter(self.without_settings.iter().map(String::as_str)));
         for (target, workspace) in targets.iter().filter_map(|target| Some((target, node.cluster().meta().workspace(&target.id)?))) {
             let (inherited, current) = (&target.settings.record.service, &workspace.record.service);
             if !inherited.gaps.is_empty() && !current.gaps.is_empty() {
                 with_gaps.push(target.id.as_str());
+            }
+            if self.has_lost_all(target, &workspace.record).await? {
+                lost.push(target.id.as_str());
             }
             // Which series a retention rule matches is known only once they are read.
             let may_be_expired = self.progress.expired_samples > 0 && !inherited.retention_rules.is_empty();
@@ -92,6 +107,9 @@ impl Restoration<'_> {
                 problems.push(format!("all samples of workspace {} are past its retention rules; {advice}", target.id));
             }
         }
+        problems.extend(
+            names(&lost).map(|names| format!("damage has left no sample of {names} (check the store, or restore an older backup)")),
+        );
         problems.extend(
             names(&with_gaps)
                 .map(|names| format!("the backup has gaps in {names} (`flotilla ctl backup list` shows whether an older one has none)")),

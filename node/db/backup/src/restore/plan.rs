@@ -60,6 +60,7 @@ impl Restoration<'_> {
                 continue;
             }
             let Some(mut settings) = self.tolerate(archive.settings(entry).await)? else {
+                self.without_settings.push(entry.id.clone());
                 self.mark_built_in(&entry.id).await?;
                 continue;
             };

@@ -20,7 +20,7 @@ impl Store {
     /// Only the error of `confirm`.
     pub async fn remove_temporary_files<E>(&self, confirm: impl Future<Output = Result<(), E>>) -> Result<(), E> {
         let Some(root) = &self.directory else { return Ok(()) };
-        let (mut directories, mut files) = (vec![root.join(&self.folder)], Vec::new());
+        let (mut directories, mut files) = (vec![root.path.join(&self.folder)], Vec::new());
         while files.len() < FILES_MAX
             && let Some(directory) = directories.pop()
         {
@@ -32,7 +32,7 @@ impl Store {
             confirm.await?;
         }
         for file in files {
-            let root = PathBuf::clone(root);
+            let root = root.path.clone();
             self.best_effort(file, move |file| remove(file, &root)).await;
         }
         Ok(())

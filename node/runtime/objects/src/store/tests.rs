@@ -273,3 +273,28 @@ async fn a_directory_that_is_away_is_unreachable_and_is_not_created_again() {
     fs::rename(&away, &root).unwrap();
     assert_eq!(store.get("days/a").await.unwrap(), [1][..]);
 }
+
+#[tokio::test]
+async fn a_directory_in_use_that_has_no_folder_is_unreachable_and_stays_empty() {
+    let (dir, config) = (tempfile::tempdir().unwrap(), Server::start(|_| None).await.config(60));
+    let new = Store::open_at(&BackupLocation::Folder(dir.path().into()), &config, &Retries::new(Duration::ZERO)).unwrap();
+    for folder in ["lost+found", ".snapshot"] {
+        fs::create_dir(dir.path().join(folder)).unwrap();
+    }
+    fs::write(dir.path().join("NOT_MOUNTED"), "").unwrap();
+    assert!(new.get("days/a").await.unwrap_err().is_missing());
+
+    let store = new.in_use(true);
+    let errors = [
+        store.within("own").get("days/a").await.unwrap_err(),
+        store.delete("days/a").await.unwrap_err(),
+        store.list("days").next().await.unwrap_err(),
+        store.folders().await.unwrap_err(),
+        store.put("days/b", vec![2]).await.unwrap_err(),
+    ];
+    assert!(errors.iter().all(|error| matches!(error, ObjectError::Store { cause, .. } if cause.contains("mount"))), "{errors:?}");
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 3);
+    fs::create_dir(dir.path().join("any")).unwrap();
+    assert!(store.get("days/a").await.unwrap_err().is_missing());
+    store.put("days/b", vec![2]).await.unwrap();
+}
