@@ -124,11 +124,11 @@ impl ColdState {
 pub struct OutdatedDay {
     /// The day.
     pub day: Day,
-    /// Its current version.
+    /// The version that its object can get.
     pub version: DayVersion,
     /// Whether a delete may match a series of the day. The object must then be replaced. Otherwise [`crate::entry::cold_advance`] is enough.
     pub may_match: bool,
-    /// Whether a delete is a day old, the shard has many deletes, or [`crate::Shard::clean_tombstones`] was called since.
+    /// Whether a delete has waited long enough, the shard has many deletes, or [`crate::Shard::clean_tombstones`] was called since.
     pub is_due: bool,
 }
 
@@ -148,16 +148,10 @@ impl ColdDeletes {
         self.tombstones.is_empty()
     }
 
-    /// Leaves out the deletes that can still be undone. A thaw keeps their samples, and the shard goes on hiding them.
+    /// Leaves out the deletes that can still be undone. A thaw and a new object keep their samples, and the shard goes on hiding them.
     #[must_use]
     pub fn without_pending(self) -> Self {
         Self { tombstones: self.tombstones.only(Tombstone::is_final), ..self }
-    }
-
-    /// Whether one of the deletes can still be undone.
-    #[must_use]
-    pub fn has_pending(&self) -> bool {
-        self.tombstones.iter().any(Tombstone::is_pending)
     }
 
     /// Removes the deleted samples of a series that was read from the object.

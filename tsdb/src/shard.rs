@@ -62,7 +62,7 @@ pub use import::ImportMemory;
 pub use inherit::{ElectionSources, is_ahead_of_elected};
 pub use integrity::{ScrubPlace, Scrubbed};
 pub use memory::SeriesMemory;
-pub use repair::{DayRepair, RepairSeries};
+pub use repair::{DayRepair, RepairPass, RepairSeries};
 pub use sample::SampledSeries;
 pub use unmatched::{UnmatchedExample, UnmatchedReport};
 

@@ -62,27 +62,18 @@ async fn damage_that_a_query_meets_is_repaired_long_before_the_scrubber_would_co
 }
 
 #[tokio::test]
-async fn c14_a_delete_can_be_undone_while_a_repair_waits_for_it() {
+async fn c14_a_repair_carries_what_a_pending_delete_hides_and_ends_no_window() {
     let mut site = Site::with_a_delete(&[SCRUB_OFTEN]).await;
     let damaged = site.damage();
-    let caller = Caller::new(&site.up);
-    let is_found = || async { (metric(&caller, 1, "flotilla_quarantined_days").await >= Some(1.0)).then_some(()) };
-    eventually_async("the damage is found", is_found).await;
-    caller.succeed(reqwest::Method::POST, "/workspaces/default/undo/deletes/1", "").await;
     site.assert_repaired(&damaged).await;
-    assert_eq!(caller.result(1, "count_over_time(gone[2h])", site.t).await[0]["value"][1], SAMPLES.to_string());
-}
-
-#[tokio::test]
-async fn c14_a_repair_purges_a_delete_after_waiting_for_one_window() {
-    let mut site = Site::with_a_delete(&[]).await;
-    // The delete keeps its window of a day.
-    assert_eq!(site.up.stop().code(), Some(0));
-    site.up = Up::ready(3, &site.dir, &[SCRUB_OFTEN, SHORT_WINDOW]);
-    site.damage();
     let caller = Caller::new(&site.up);
-    let is_purged = || async { (caller.data("/workspaces/default/undo").await["removals"][0]["cause"] == "it was purged").then_some(()) };
-    eventually_async("the delete is purged", is_purged).await;
+    assert_eq!(caller.data("/workspaces/default/undo").await["removals"][0]["state"], "pending");
+    assert_eq!(caller.result(1, "count_over_time(gone[2h])", site.t).await, serde_json::json!([]));
+    caller.succeed(reqwest::Method::POST, "/workspaces/default/undo/deletes/1", "").await;
+    assert_eq!(caller.result(1, "count_over_time(gone[2h])", site.t).await[0]["value"][1], SAMPLES.to_string());
+    for shard in caller.data("/cluster/shards").await.as_array().unwrap().iter().filter(|shard| shard["workspace"] == "default") {
+        agreed_digest(&caller, &shard["id"]).await;
+    }
 }
 
 #[tokio::test]
@@ -111,7 +102,7 @@ async fn the_scrubber_goes_on_where_it_was_before_a_restart() {
 /// Three nodes with samples on their disks, up to the time `t`.
 struct Site {
     up: Up,
-    dir: tempfile::TempDir,
+    _dir: tempfile::TempDir,
     t: i64,
 }
 
@@ -129,7 +120,7 @@ impl Site {
         let url = format!("{}/api/v1/admin/tsdb/delete_series", caller.urls[0]);
         let deleted = caller.client.post(url).form(&[("match[]", "gone")]).send().await.unwrap();
         assert_eq!(deleted.status(), StatusCode::NO_CONTENT);
-        Self { up, dir, t }
+        Self { up, _dir: dir, t }
     }
 
     /// Damages the files of the second node, and returns them.

@@ -53,6 +53,28 @@ pub enum ObjectFault {
     Hanging,
 }
 
+/// How the whole store fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoreFault {
+    /// Every request gets `NoSuchBucket`.
+    MissingBucket,
+    /// A gateway answers every request with its own 404.
+    Gateway,
+    /// The same, but listings pass.
+    GatewayOfObjects,
+    /// Every request gets 403.
+    Denied,
+    /// Every request gets `SlowDown`.
+    Throttled,
+    /// No request is answered.
+    Silent,
+}
+
+impl StoreFault {
+    /// All of them.
+    pub const ALL: [Self; 6] = [Self::MissingBucket, Self::Gateway, Self::GatewayOfObjects, Self::Denied, Self::Throttled, Self::Silent];
+}
+
 #[derive(Debug)]
 struct Outage {
     until: Duration,
@@ -78,6 +100,7 @@ struct State {
     outages: Vec<Outage>,
     under_way: Vec<Change>,
     faulty: Option<(Path, ObjectFault)>,
+    fault: Option<StoreFault>,
 }
 
 /// The store that all nodes share.
@@ -92,7 +115,8 @@ impl Bucket {
     pub(super) fn new(seed: u64, watch: Watch) -> Arc<Self> {
         let mut random = Random::new(seed, "bucket");
         let latency_ms_max = random.within(5..=80);
-        let state = State { random, latency_ms_max, failing_percent: 0, outages: Vec::new(), under_way: Vec::new(), faulty: None };
+        let state =
+            State { random, latency_ms_max, failing_percent: 0, outages: Vec::new(), under_way: Vec::new(), faulty: None, fault: None };
         Arc::new(Self { objects: InMemory::new(), state: Mutex::new(state), watch })
     }
 
@@ -121,6 +145,11 @@ impl Bucket {
     /// Makes one object faulty, or none.
     pub(super) fn set_faulty(&self, faulty: Option<(&str, ObjectFault)>) {
         self.state.lock().faulty = faulty.map(|(name, fault)| (Path::from(name), fault));
+    }
+
+    /// Makes the whole store fail, or ends that.
+    pub(super) fn set_fault(&self, fault: Option<StoreFault>) {
+        self.state.lock().fault = fault;
     }
 
     /// Carries out the changes that have arrived. Returns whether there were any.
@@ -167,7 +196,24 @@ impl Connection {
         (fate, there, random.millis(3, *latency_ms_max))
     }
 
+    /// Fails a request for an object, or else a listing, as the store's fault does.
+    async fn admit(&self, object: Option<&Path>) -> Result<()> {
+        let Some(fault) = self.bucket.state.lock().fault else { return Ok(()) };
+        let path = object.map(Path::to_string).unwrap_or_default();
+        let error = match fault {
+            StoreFault::GatewayOfObjects if object.is_none() => return Ok(()),
+            StoreFault::MissingBucket => Error::NotFound { path, source: "404 NoSuchBucket".into() },
+            StoreFault::Gateway | StoreFault::GatewayOfObjects => Error::NotFound { path, source: "404 default backend".into() },
+            StoreFault::Denied => Error::PermissionDenied { path, source: "403 AccessDenied".into() },
+            StoreFault::Throttled => failure("503 SlowDown"),
+            StoreFault::Silent => std::future::pending().await,
+        };
+        sleep(self.draw().1).await;
+        Err(error)
+    }
+
     async fn change(&self, path: Path, contents: Option<PutPayload>) -> Result<()> {
+        self.admit(Some(&path)).await?;
         let (fate, there, back) = self.draw();
         let is_forgotten = contents.is_some() && path.extension().is_some() && self.forgets();
         if !is_forgotten && !matches!(fate, Fate::Refused | Fate::Dropped) {
@@ -221,6 +267,7 @@ impl ObjectStore for Connection {
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
+        self.admit(Some(location)).await?;
         let fault = self.bucket.state.lock().faulty.as_ref().filter(|(path, _)| path == location).map(|(_, fault)| *fault);
         match fault {
             Some(ObjectFault::Archived) => self.read(async { Err(failure("403 InvalidObjectState")) }).await,
@@ -240,12 +287,15 @@ impl ObjectStore for Connection {
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
         let (connection, prefix) = (self.clone(), prefix.cloned());
-        stream::once(async move { connection.read(async { Ok(connection.bucket.objects.list(prefix.as_ref())) }).await })
-            .try_flatten()
-            .boxed()
+        let listing = async move {
+            connection.admit(None).await?;
+            connection.read(async { Ok(connection.bucket.objects.list(prefix.as_ref())) }).await
+        };
+        stream::once(listing).try_flatten().boxed()
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
+        self.admit(None).await?;
         self.read(self.bucket.objects.list_with_delimiter(prefix)).await
     }
 

@@ -11,7 +11,7 @@ mod recorders;
 pub use self::cluster::Cluster;
 pub use self::image::Image;
 pub use self::node::{Node, Response};
-pub use super::bucket::ObjectFault;
+pub use super::bucket::{ObjectFault, StoreFault};
 pub use super::filter::Filter;
 pub use super::wire::Series;
 

@@ -1,12 +1,15 @@
 //! Mistakes that are undone or become final, against a model that keeps every write.
 
+mod endless;
+
 use crate::reshard::reshard;
 use crate::support::{NO_USAGE_TRACKING, TIMEOUT, call, data, wait_level, write};
 use meta::retention::DAY_MS;
 use serde_json::{Value, json};
 use sim::random::Random;
-use sim::scenario::{self, Cluster, Node, Series};
+use sim::scenario::{self, Cluster, Node, Series, StoreFault};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 const WORKSPACE: &str = "/workspaces/default";
@@ -15,6 +18,8 @@ const SERIES: u64 = 3;
 /// The history has samples so many days ago. All its days cool.
 const DAYS: std::ops::RangeInclusive<u64> = 4..=6;
 const STEPS: usize = 24;
+/// The series after the first [`SERIES`], of which a job deletes one after each step.
+const JOB_SERIES: u64 = 8;
 
 /// The values of each series by their time.
 type Samples = BTreeMap<String, BTreeMap<i64, f64>>;
@@ -43,6 +48,7 @@ struct Story<'c> {
     /// Those that are not undone.
     deletes: Vec<ModelDelete>,
     shards: u32,
+    backups: &'c Path,
 }
 
 impl<'c> Story<'c> {
@@ -91,6 +97,17 @@ impl<'c> Story<'c> {
         let first_day = self.random.within(DAYS);
         let start_ms = self.noon_ms(first_day);
         let end_ms = if self.random.chance(50) { start_ms } else { self.cluster.now_ms() };
+        self.delete_range(series, start_ms, end_ms).await;
+    }
+
+    /// Deletes the next of the job's samples, so that some delete is always pending.
+    async fn run_deleting_job(&mut self) {
+        let next = self.samples.iter().find(|sample| sample.series >= SERIES && sample.hidden_by.is_empty());
+        let (series, time_ms) = next.map_or((SERIES, self.noon_ms(*DAYS.start())), |sample| (sample.series, sample.timestamp_ms));
+        self.delete_range(series, time_ms, time_ms).await;
+    }
+
+    async fn delete_range(&mut self, series: u64, start_ms: i64, end_ms: i64) {
         let node = self.node();
         let range = format!("start={}&end={}", start_ms / 1000, end_ms / 1000);
         let began_ms = self.cluster.now_ms();
@@ -150,6 +167,68 @@ impl<'c> Story<'c> {
         }
     }
 
+    /// Edits the retention and a rule several times, with undos and other changes between, and then undoes the rest in any order.
+    async fn pile_up_mistakes(&mut self) {
+        let began_ms = self.cluster.now_ms();
+        for _ in 0..self.random.within(3..=7) {
+            let (node, days) = (self.node(), *self.random.pick(&[2, 3, 5, 10]).unwrap());
+            let rules = match self.random.within(0..=7) {
+                0..=2 => json!([{"selector": "m{i=\"0\"}", "days": days}]),
+                3 => json!([]),
+                4..=5 => {
+                    set_retention(node, days).await;
+                    continue;
+                }
+                6 => {
+                    self.undo_a_setting().await;
+                    continue;
+                }
+                _ => {
+                    self.delete().await;
+                    continue;
+                }
+            };
+            let response = call(node, "PUT", &format!("{WORKSPACE}/retention-rules"), &json!({"rules": rules}).to_string()).await;
+            assert!(response.status == 200 || response.text.contains("less than the workspace's retention"), "{response:?}");
+            // A new rule deletes after 15 s.
+            let has_time = self.cluster.now_ms() - began_ms < WINDOW_MS / 3;
+            self.cluster.sleep(self.random.millis(0, if has_time { 25_000 } else { 0 })).await;
+        }
+        while self.undo_a_setting().await {}
+        let (node, all) = (self.node(), self.expected(|_| true));
+        self.cluster.eventually("the history returns", TIMEOUT, async || (stored(node).await == all).then_some(())).await;
+    }
+
+    /// Undoes one of the pending changes of the retention and its rules. Returns whether there was one.
+    async fn undo_a_setting(&mut self) -> bool {
+        let listed = call(self.node(), "GET", &format!("{WORKSPACE}/undo"), "").await.json()["data"]["removals"].take();
+        let pending = listed.as_array().unwrap().iter().filter(|removal| removal["state"] == "pending");
+        let paths: Vec<&str> = pending.filter_map(|removal| removal["path"].as_str()).filter(|path| !path.contains("deletes/")).collect();
+        let Some(path) = self.random.pick(&paths) else { return false };
+        call(self.node(), "POST", &format!("{WORKSPACE}/{path}"), "").await.assert_status(200);
+        true
+    }
+
+    /// Lets the cold store fail while deletes begin and end. Queries fail or are right, and nothing counts as damaged.
+    async fn fail_cold_store(&mut self, fault: StoreFault) {
+        self.cluster.set_store_fault(Some(fault));
+        for _ in 0..2 {
+            match self.deletes.len().checked_sub(1).filter(|_| self.random.chance(50)) {
+                Some(last) => self.undo(last).await,
+                None => self.run_deleting_job().await,
+            }
+            let node = self.node();
+            let verification = node.send("POST", "/cluster/cold/verify", "").await;
+            assert!(verification.status != 200 || verification.json()["data"]["damaged"] == json!([]), "{fault:?}: {verification:?}");
+            self.cluster.sleep(self.random.millis(2_000, 10_000)).await;
+            let answer = node.get("/api/v1/query?query=m[30d]").await;
+            assert!(answer.status == 503 || samples_of(&answer.json()) == self.expected(|_| true), "{fault:?}: {answer:?}");
+            let status = data(node, "/cluster/cold").await;
+            assert!(status["workspaces"].as_array().unwrap().iter().all(|one| one["damaged"] == json!([])), "{fault:?}: {status}");
+        }
+        self.cluster.set_store_fault(None);
+    }
+
     async fn clean(&mut self) {
         call(self.node(), "POST", "/api/v1/admin/tsdb/clean_tombstones", "").await.assert_status(204);
         self.deletes.iter_mut().for_each(|delete| delete.is_purged = true);
@@ -183,27 +262,49 @@ impl<'c> Story<'c> {
     async fn back_up(&mut self) {
         let node = self.node();
         self.run_job(node, "/cluster/backups?workspace=default").await;
+        if self.random.chance(50) {
+            self.unmount_backups(node).await;
+        }
         let restored = self.run_job(node, "/cluster/backups/newest/restore?workspace=default&as=copy").await;
         let copy = format!("/workspaces/{}", restored["workspaces"][0].as_str().unwrap());
         assert_eq!(matrix(node, &copy, "query?query=m[30d]").await, self.expected(|_| true));
         call(node, "DELETE", &copy, "").await.assert_status(202);
     }
 
+    /// Leaves an empty mount point for the time of a backup and a verification.
+    async fn unmount_backups(&self, node: Node<'_>) {
+        let volume = self.backups.with_extension("away");
+        std::fs::rename(self.backups, &volume).unwrap();
+        std::fs::create_dir(self.backups).unwrap();
+        for path in ["/cluster/backups?workspace=default", "/cluster/backups/newest/verify"] {
+            let job = self.try_job(node, path).await;
+            assert!(job["state"] == "failed" && job["error"].to_string().contains("mount its volume"), "{job}");
+        }
+        // This fails unless the mount point is still empty.
+        std::fs::rename(&volume, self.backups).unwrap();
+    }
+
     async fn run_job(&self, node: Node<'_>, path: &str) -> Value {
+        let job = self.try_job(node, path).await;
+        assert_eq!(job["state"], "succeeded", "{job}");
+        job
+    }
+
+    async fn try_job(&self, node: Node<'_>, path: &str) -> Value {
         let id = call(node, "POST", path, "").await.assert_status(200).json()["data"]["id"].take();
         let ended = async || {
             let jobs = data(node, "/cluster/backup-jobs").await;
             jobs.as_array().unwrap().iter().find(|job| job["id"] == id && job["state"] != "running").cloned()
         };
-        let job = self.cluster.eventually("the job ends", TIMEOUT, ended).await;
-        assert_eq!(job["state"], "succeeded", "{job}");
-        job
+        self.cluster.eventually("the job ends", TIMEOUT, ended).await
     }
 
     async fn step(&mut self) {
-        let some_delete =
-            self.deletes.len().checked_sub(1).map(|last| self.random.within(last.saturating_sub(2) as u64..=last as u64) as usize);
-        match (self.random.within(0..=21), some_delete) {
+        let now_ms = self.cluster.now_ms();
+        // These include some whose window has just ended.
+        let recent: Vec<usize> = (0..self.deletes.len()).filter(|at| now_ms < self.deletes[*at].until_ms.end() + WINDOW_MS / 5).collect();
+        let some_delete = self.random.pick(&recent).copied();
+        match (self.random.within(0..=25), some_delete) {
             (0..=1, _) => self.write().await,
             (2..=4, _) => {
                 let series = self.random.within(0..=SERIES - 1);
@@ -226,8 +327,14 @@ impl<'c> Story<'c> {
             (15, _) => self.cluster.sleep(self.random.millis(5_000, 60_000)).await,
             (16, _) => self.run_low_on_disk().await,
             (17, _) => self.back_up().await,
+            (18..=20, _) => self.pile_up_mistakes().await,
+            (21..=22, _) => {
+                let fault = *self.random.pick(&StoreFault::ALL).unwrap();
+                self.fail_cold_store(fault).await;
+            }
             _ => self.delete().await,
         }
+        self.run_deleting_job().await;
     }
 
     async fn check(&self) {
@@ -243,11 +350,14 @@ impl<'c> Story<'c> {
 }
 
 async fn matrix(node: Node<'_>, prefix: &str, query: &str) -> Samples {
-    let result = call(node, "GET", &format!("{prefix}/api/v1/{query}"), "").await.assert_status(200).json()["data"]["result"].take();
+    samples_of(&call(node, "GET", &format!("{prefix}/api/v1/{query}"), "").await.assert_status(200).json())
+}
+
+fn samples_of(answer: &Value) -> Samples {
     let sample = |pair: &Value| (pair[0].as_i64().unwrap() * 1000, pair[1].as_str().unwrap().parse().unwrap());
     let series =
         |one: &Value| (one["metric"]["i"].as_str().unwrap().to_owned(), one["values"].as_array().unwrap().iter().map(sample).collect());
-    result.as_array().unwrap().iter().map(series).collect()
+    answer["data"]["result"].as_array().unwrap().iter().map(series).collect()
 }
 
 async fn stored(node: Node<'_>) -> Samples {
@@ -263,24 +373,28 @@ async fn set_retention(node: Node<'_>, days: u32) {
     call(node, "PATCH", &format!("{WORKSPACE}/configuration"), &body).await.assert_status(202);
 }
 
-#[test]
-fn c14_generated_mistakes_leave_no_trace_after_an_undo_and_no_samples_after_their_window() {
+/// Plays `steps` random steps, and then `last`. No sample may go unless its removal was listed for a whole window, was purged, or made room.
+fn play(cold_store_percent: u64, steps: usize, last: impl AsyncFnOnce(&mut Story<'_>) + Send) {
     scenario::run(async |cluster| {
         let window = format!("--storage.undo-window={}s", WINDOW_MS / 1000);
-        let backups = tempfile::tempdir().unwrap();
-        let backup_url = format!("--backup.url=file://{}", backups.path().display());
+        let folder = tempfile::tempdir().unwrap();
+        let backups = &folder.path().join("backups");
+        std::fs::create_dir(backups).unwrap();
+        let backup_url = format!("--backup.url=file://{}", backups.display());
         let flags =
             [NO_USAGE_TRACKING, &window, &backup_url, "--storage.min-free=1", "--cluster.initial-shards=2", "--cluster.scale-lead=2s"];
         let mut random = cluster.random("undo");
-        let nodes = if random.chance(60) { cluster.start_with_cold_store(&flags).await } else { cluster.start(&flags).await };
+        let has_cold_store = random.chance(cold_store_percent);
+        let nodes = if has_cold_store { cluster.start_with_cold_store(&flags).await } else { cluster.start(&flags).await };
         wait_level(&nodes).await;
         let today_ms = cluster.now_ms() / DAY_MS * DAY_MS;
-        let mut story = Story { cluster, nodes, random, today_ms, samples: Vec::new(), deletes: Vec::new(), shards: 2 };
-        story.import(0..SERIES, DAYS).await;
-        for _ in 0..STEPS {
+        let mut story = Story { cluster, nodes, random, today_ms, samples: Vec::new(), deletes: Vec::new(), shards: 2, backups };
+        story.import(0..SERIES + JOB_SERIES, DAYS).await;
+        for _ in 0..steps {
             story.step().await;
             story.check().await;
         }
+        last(&mut story).await;
         story.delete().await;
         cluster.sleep(Duration::from_millis(WINDOW_MS.cast_unsigned() + 15_000)).await;
         let listed = data(nodes[0], &format!("{WORKSPACE}/undo")).await["removals"].take();
@@ -293,6 +407,26 @@ fn c14_generated_mistakes_leave_no_trace_after_an_undo_and_no_samples_after_thei
         story.undo(story.deletes.len() - 1).await;
         story.clean().await;
         story.check().await;
+    });
+}
+
+#[test]
+fn c14_generated_mistakes_leave_no_trace_after_an_undo_and_no_samples_after_their_window() {
+    play(60, STEPS, async |story| story.pile_up_mistakes().await);
+}
+
+#[test]
+fn c14_no_failure_of_a_store_costs_a_sample_or_an_undo() {
+    play(100, 0, async |story| {
+        story.run_deleting_job().await;
+        crate::cold::wait_cold_days(story.nodes[0], DAYS.count() as u64).await;
+        for fault in story.random.shuffled(StoreFault::ALL.to_vec()) {
+            story.fail_cold_store(fault).await;
+            story.check().await;
+        }
+        story.back_up().await;
+        story.unmount_backups(story.nodes[0]).await;
+        story.run_job(story.nodes[0], "/cluster/backups/newest/verify").await;
     });
 }
 

@@ -77,7 +77,7 @@ fn begin_at(kind: Kind, time_ms: Timestamp) -> Vec<u8> {
 
 /// Encodes the entry that begins an upload, also of a day that is cold already. The stem of an earlier upload becomes garbage.
 ///
-/// It takes effect if the day has this version, the stem is new, and the garbage list is not full.
+/// It takes effect if the version is still that of [`crate::Shard::object_version`], the stem is new, and the garbage list is not full.
 #[must_use]
 pub fn cold_begin(time_ms: Timestamp, upload: &Upload) -> Bytes {
     let mut out = begin_at(Kind::ColdBegin, time_ms);
@@ -94,7 +94,7 @@ pub fn cold_abandon(time_ms: Timestamp, stem: &str) -> Bytes {
 }
 
 /// Encodes the entry that makes the current upload the object of its day, and ends a thaw. A replaced object becomes garbage. If the day
-/// has changed since the upload began, the new object becomes garbage instead.
+/// has got samples since the upload began, or before rules version 7 a delete, the new object becomes garbage instead.
 ///
 /// `series` are the IDs of all series in the object. Every replica reduces the day's index to them.
 #[must_use]

@@ -52,6 +52,7 @@ pub enum RulesVersion {
     /// - One more HA cluster can have an election for each active series, and `EvictIdle` ends those that have been silent for a week.
     /// - A standby may fill the time that the elected replica has skipped, and go on with the series that its imported backlog ends.
     /// - The whole part of a standby from another shard of the Prometheus Operator claims the series that no other replica writes.
+    /// - The object of a day may hold a version from before deletes, which therefore do not end an upload.
     /// - A `FollowElection` entry elects the replica that another shard follows.
     /// - The first metadata of a family on each day renews it, and it is dropped with that day.
     V7 = 7,

@@ -10,10 +10,10 @@ pub use expiry::ExpiryDelay;
 
 use super::Shard;
 use super::apply::Fault;
-use crate::cold::{ColdDay, ColdDeletes, ColdState, OutdatedDay};
+use crate::cold::{ColdDay, ColdDeletes, ColdState, OutdatedDay, Upload};
 use crate::entry::{ColdEntry, RulesVersion, WriteRows};
 use crate::error::Corruption;
-use crate::state::{DayVersion, Replicated, Tombstones};
+use crate::state::{DayVersion, Replicated, Tombstone, Tombstones};
 use crate::store::Day;
 use crate::view::TimeRange;
 use model::Timestamp;
@@ -65,18 +65,43 @@ impl Shard {
         self.told.cold()
     }
 
-    /// The local days with samples that end before `before_ms` and may be cooled, oldest first. They are over and undamaged, and have
-    /// neither changed nor thawed for [`crate::ShardConfig::cold_settle`]. No pending delete hides samples of them. Waits for an entry
+    /// The local days with samples that end before `before_ms` and may be cooled, oldest first, each with its [`Shard::object_version`].
+    /// They are over and undamaged, and have neither got samples nor thawed for [`crate::ShardConfig::cold_settle`]. Waits for an entry
     /// that is being applied.
     #[must_use]
     pub fn days_to_cool(self: &Arc<Self>, before_ms: Timestamp, now_ms: Timestamp) -> Vec<(Day, DayVersion)> {
-        // A delete after this call changes the version.
-        let mut days = self.settled_days(before_ms, now_ms);
-        days.retain(|(day, _)| !self.has_pending_delete(*day));
-        days
+        let days = self.settled_days(before_ms, now_ms);
+        days.into_iter().filter_map(|day| Some((day, self.object_version(day)?))).collect()
     }
 
-    fn settled_days(&self, before_ms: Timestamp, now_ms: Timestamp) -> Vec<(Day, DayVersion)> {
+    /// The version that a new object of a day holds. It precedes the pending deletes, whose samples the object carries along.
+    ///
+    /// Returns `None` if the day is dropped, or while a delete is pending that came before its last write: one object cannot keep the
+    /// samples from before and after a delete apart. Reads the day's index, and waits for an entry that is being applied.
+    #[must_use]
+    pub fn object_version(self: &Arc<Self>, day: Day) -> Option<DayVersion> {
+        self.next_object(day).map(|(version, _)| version)
+    }
+
+    /// Returns [`Shard::object_version`], and the deletes that its present object does not include.
+    fn next_object(self: &Arc<Self>, day: Day) -> Option<(DayVersion, Tombstones)> {
+        let (current, later) = {
+            let state = self.replicated.lock();
+            let object_index = state.cold.state.days.get(&day).map_or(0, |cold| cold.log_index);
+            (state.day_versions.get(day)?, state.tombstones.only(|later| later.log_index > object_index && later.meets_day(day)))
+        };
+        let carried = self.read_view().pending_on(day, &later).next().map(Tombstone::version_before);
+        let is_possible = carried.is_none_or(|version| self.replicated.lock().can_stand_for(day, version));
+        is_possible.then_some((carried.unwrap_or(current), later))
+    }
+
+    /// The upload that has begun, unless a change of its day has made it useless. Waits for an entry that is being applied.
+    #[must_use]
+    pub fn valid_upload(&self) -> Option<Upload> {
+        self.replicated.lock().valid_upload().cloned()
+    }
+
+    fn settled_days(&self, before_ms: Timestamp, now_ms: Timestamp) -> Vec<Day> {
         let (view, damaged) = (self.store().view(), self.damaged_days());
         let durable = view.point().map_or(0, |point| point.index);
         // After time has stepped back, a change can lie far ahead.
@@ -92,42 +117,46 @@ impl Shard {
         };
         let old = state.day_versions.iter().take_while(|(day, _)| day.last_ms() < before_ms && self.is_over(*day, now_ms));
         old.filter(|(day, _)| !state.cold.has(*day) && !state.cold.state.is_expired(*day) && damaged.iter().all(|(of, _)| of != day))
-            .filter(|(day, version)| has_settled(version.time_ms) && state.cold.thawed_ms.get(day).copied().is_none_or(has_settled))
-            .filter(|(day, version)| has_samples(*day, *version))
+            .filter(|(day, _)| state.day_versions.written(*day).is_some_and(|written| has_settled(written.time_ms)))
+            .filter(|(day, version)| state.cold.thawed_ms.get(day).copied().is_none_or(has_settled) && has_samples(*day, *version))
+            .map(|(day, _)| day)
             .collect()
     }
 
-    /// The cold days whose version is newer than their object, oldest first, unless a pending delete hides samples of them. Reads the
-    /// index of each, and waits for an entry that is being applied.
+    /// The cold days whose [`Shard::object_version`] is newer than their object, oldest first. Reads the index of each, and waits for an
+    /// entry that is being applied.
     #[must_use]
     pub fn cold_days_with_deletes(self: &Arc<Self>) -> Vec<OutdatedDay> {
-        let (outdated, tombstones): (Vec<_>, _) = {
+        let outdated: Vec<Arc<ColdDay>> = {
             let state = self.replicated.lock();
-            let versions =
-                state.cold.state.days.iter().filter_map(|(day, cold)| Some((*day, cold.log_index, state.day_versions.get(*day)?)));
-            (versions.filter(|(_, log_index, version)| *log_index < version.index).collect(), state.tombstones.clone())
+            let is_outdated = |cold: &&Arc<ColdDay>| state.day_versions.get(cold.object.day).is_some_and(|now| cold.log_index < now.index);
+            state.cold.state.days.values().filter(is_outdated).cloned().collect()
         };
-        let (view, is_due) = (self.read_view(), self.due_deletes(self.time_ms()));
+        let (is_due, is_crowded) = (self.due_deletes(self.time_ms()), self.has_many_settled_deletes());
         let cleaned_until = self.removals.cleaned_until.load(Ordering::SeqCst);
-        let describe = |(day, log_index, version): (Day, u64, DayVersion)| {
-            let later = || tombstones.iter().filter(|later| later.log_index > log_index && later.meets(day.first_ms(), day.last_ms()));
-            let may_match = later().any(|tombstone| tombstone.is_final() && view.may_have(&tombstone.matchers, day));
-            let is_pending = later().any(|tombstone| tombstone.is_pending() && view.may_have(&tombstone.matchers, day));
-            let is_due = later().any(|later| later.settled_index() <= cleaned_until || is_due(later));
-            (!is_pending).then_some(OutdatedDay { day, version, may_match, is_due })
+        let describe = |cold: Arc<ColdDay>| {
+            let day = cold.object.day;
+            let (version, later) = self.next_object(day).filter(|(version, _)| cold.log_index < version.index)?;
+            let included = later.only(|tombstone| tombstone.log_index <= version.index);
+            let view = self.read_view();
+            let may_match = included.iter().any(|tombstone| tombstone.is_final() && view.may_have(&tombstone.matchers, day));
+            // Waiting for the deletes that were pending when one became final replaces an object about once in a window, however many come.
+            let may_wait = may_match && !is_crowded && included.len() < later.len();
+            let has_waited = |tombstone: &Tombstone| !may_wait || tombstone.settled_index() <= version.index;
+            let is_due = included.iter().any(|one| one.settled_index() <= cleaned_until || (is_due(one) && has_waited(one)));
+            Some(OutdatedDay { day, version, may_match, is_due })
         };
         outdated.into_iter().filter_map(describe).collect()
     }
 
-    /// Whether [`Shard::cold_days_with_deletes`] has a day that is due. Reads no index, and waits for an entry that is being applied.
+    /// Whether [`Shard::cold_days_with_deletes`] may have a day that is due, now or after the upload. Reads no index, and waits for an
+    /// entry that is being applied.
     #[must_use]
     pub fn has_due_cold_deletes(&self) -> bool {
         let (is_due, cleaned_until) = (self.due_deletes(self.time_ms()), self.removals.cleaned_until.load(Ordering::SeqCst));
         let state = self.replicated.lock();
         let mut due = state.tombstones.iter().filter(|tombstone| tombstone.settled_index() <= cleaned_until || is_due(tombstone));
-        due.any(|tombstone| {
-            state.cold.state.days_in(tombstone.first_ms, tombstone.last_ms).any(|cold| cold.log_index < tombstone.log_index)
-        })
+        due.any(|tombstone| state.object_behind(tombstone).is_some())
     }
 
     /// Returns the deletes that hide samples of the object of `cold`. Returns `None` if the day has another object by now or is local,
@@ -141,14 +170,22 @@ impl Shard {
         Some(ColdDeletes { version: state.day_versions.get(day)?, log_index, tombstones })
     }
 
-    /// Whether the index and the deletes show that nothing is left of a cold day, so that its object need not be read. Waits for an entry
-    /// that is being applied.
+    /// Returns the final deletes that came after the version of an upload. Its object may or may not have their samples.
+    #[must_use]
+    pub fn deletes_since(&self, Upload { day, version, .. }: &Upload) -> ColdDeletes {
+        let tombstones = self.hidden().0.only(|later| later.is_final() && later.log_index > version.index && later.meets_day(*day));
+        ColdDeletes { version: *version, log_index: version.index, tombstones }
+    }
+
+    /// Whether the index and the final deletes show that nothing is left of a cold day, so that its object need not be read. Waits for an
+    /// entry that is being applied.
     #[must_use]
     pub fn is_wholly_deleted(self: &Arc<Self>, day: Day) -> bool {
         // A delete reaches only as far as the shard's samples do.
         let Some((first_ms, last_ms)) = self.replicated.lock().bounds else { return false };
         let range = TimeRange { after_ms: first_ms.max(day.first_ms()) - 1, to_ms: last_ms.min(day.last_ms()) };
-        range.after_ms < range.to_ms && self.read_view().series(&[], range, 1).is_ok_and(|series| series.is_empty())
+        range.after_ms < range.to_ms
+            && self.read_view().before_pending_deletes(0).series(&[], range, 1).is_ok_and(|series| series.is_empty())
     }
 
     /// The cold days with a damaged index that only [`Shard::repair_cold_index`] can rebuild. Waits for an entry that is being applied.

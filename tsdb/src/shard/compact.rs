@@ -2,6 +2,7 @@
 //! deletes are carried out and forgotten.
 
 use super::{Shard, TOMBSTONES_MAX};
+use crate::entry::RulesVersion;
 use crate::error::StoreError;
 use crate::state::{Tombstone, Tombstones};
 use crate::store::rewrite::Rewritten;
@@ -74,21 +75,29 @@ impl Shard {
         let (tombstones, is_cold) = (tombstones.settled_by(until), self.cold_or_durably_cold());
         let is_touched = |part: &&StoredPart| part.kind.has_samples() && is_cold(part.day) && tombstones.iter().any(|of| touches(of, part));
         let state = self.replicated.lock();
-        let of_object = tombstones.iter().find_map(|tombstone| state.cold.day_behind(tombstone));
+        let of_object = tombstones.iter().find_map(|tombstone| state.day_behind(tombstone));
         of_object.or_else(|| view.parts().iter().find(is_touched).map(|part| part.day))
     }
 
     /// Tells which days are cold now or in the checkpoint in force. They must not be rewritten: their parts are incomplete, and an index
-    /// that is built from these would lose series.
+    /// that is built from these would lose series. The same goes for the day of an upload that deletes do not end.
     fn cold_or_durably_cold(&self) -> impl Fn(Day) -> bool {
         let (now, durable) = (self.cold(), Arc::clone(&self.checkpoints.durable_cold.lock().state));
-        move |day| !planted::is(Bug::ColdDayRewritten) && (now.days.contains_key(&day) || durable.days.contains_key(&day))
+        let uploading = now.upload.as_ref().map(|upload| upload.day).filter(|_| self.rules_version() >= RulesVersion::V7);
+        move |day| {
+            uploading == Some(day)
+                || (!planted::is(Bug::ColdDayRewritten) && (now.days.contains_key(&day) || durable.days.contains_key(&day)))
+        }
     }
 
     /// Tells which deletes are due to be carried out at entry time `now_ms`.
     pub(super) fn due_deletes(&self, now_ms: Timestamp) -> impl Fn(&Tombstone) -> bool {
-        let is_crowded = self.hidden().0.iter().filter(|tombstone| !tombstone.is_pending()).count() > TOMBSTONES_MAX / 4;
+        let is_crowded = self.has_many_settled_deletes();
         move |tombstone| due_ms(tombstone).is_some_and(|due_ms| is_crowded || due_ms <= now_ms)
+    }
+
+    pub(super) fn has_many_settled_deletes(&self) -> bool {
+        self.hidden().0.iter().filter(|tombstone| !tombstone.is_pending()).count() > TOMBSTONES_MAX / 4
     }
 
     fn carry_out(&self, plan: &RewritePlan, stop: &AtomicBool) -> Result<Rewritten, StoreError> {
@@ -189,14 +198,14 @@ impl Shard {
             return;
         }
         // The index of a cold day follows its object, not the log.
-        let cold = state.cold.clone();
-        let parts = || view.parts().iter().filter(|part| part.kind.has_samples() || !cold.has(part.day));
+        let parts = || view.parts().iter().filter(|part| part.kind.has_samples() || !state.cold.has(part.day));
         let is_done = |tombstone: &Tombstone| {
             // The chunks it met were cut, so the checkpoint brought all of them into parts.
-            tombstone.settled_index() <= durable && cold.day_behind(tombstone).is_none() && !parts().any(|part| touches(tombstone, part))
+            tombstone.settled_index() <= durable && state.day_behind(tombstone).is_none() && !parts().any(|part| touches(tombstone, part))
         };
         if state.tombstones.iter().any(is_done) {
-            state.tombstones.retain(|tombstone| !is_done(tombstone));
+            let kept = state.tombstones.only(|tombstone| !is_done(tombstone));
+            state.tombstones = kept;
             self.told.all(&state);
             self.removals.cleanup.lock().note_removal();
             if !state.forgotten.is_empty() {

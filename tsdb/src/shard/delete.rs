@@ -42,7 +42,7 @@ impl Shard {
             let undoable = removal.map(Undoable::pending);
             state.tombstones.push(Tombstone { matchers, first_ms, last_ms, log_index, time_ms: state.time_ms, undoable });
         }
-        state.day_versions.delete(first_ms, last_ms, super::DayVersion { index: log_index, time_ms: state.time_ms });
+        state.day_versions.delete(first_ms, last_ms, super::DayVersion { index: log_index, time_ms: state.time_ms }, state.rules_version);
         state.cold.restart_thaws(first_ms, last_ms);
         // Readers learn of it only now: whoever knows of the delete finds no chunk that reaches across it.
         self.told.all(state);

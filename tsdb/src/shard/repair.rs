@@ -4,18 +4,23 @@
 //! in this replica's own head and later parts. So the new parts carry the log index at which the repair began: a later delete hides
 //! them, an earlier one is carried out in them already.
 //!
+//! What a pending delete hides is fetched in a pass of its own, and gets the log index before that delete. Such a pass may also bring samples
+//! that were written after the delete. These copies are hidden whenever their originals are, and so change nothing.
+//!
 //! What was deleted does not come back, but when a series had its newest sample decides what is out of order, and the damaged parts may have
 //! been the last here to tell it. So the other replica is asked for these times too.
 
 use super::Shard;
 use crate::chunk::Samples;
+use crate::entry::RulesVersion;
 use crate::error::StoreError;
 use crate::keys::{Family, FprKey};
 use crate::runs::Runs;
-use crate::state::Deleted;
+use crate::state::{Deleted, Tombstone};
 use crate::store::rewrite::{RECORDS_AT_ONCE, SentSeries};
 use crate::store::{Day, SeriesRecord, StoreView};
-use model::{Labels, SeriesId, Timestamp, hash};
+use crate::view::TimeRange;
+use model::{Labels, Matcher, SeriesId, Timestamp, hash};
 use roaring::RoaringBitmap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,6 +35,21 @@ pub struct DayRepair {
     since: u64,
     /// The damaged parts.
     damaged: Vec<u64>,
+    /// What to fetch, in this order. The last pass is the whole day.
+    pub passes: Vec<RepairPass>,
+    /// Whether every replica can send hidden samples.
+    carries_hidden: bool,
+}
+
+/// One read of another replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RepairPass {
+    /// The series.
+    pub matchers: Vec<Matcher>,
+    /// The time, within the day.
+    pub range: TimeRange,
+    /// The argument of [`crate::ReadView::before_pending_deletes`].
+    pub log_index: u64,
 }
 
 /// One series of a day as another replica sent it.
@@ -44,20 +64,34 @@ pub struct RepairSeries {
 impl Shard {
     /// Begins to repair a day; none if no part of it with samples is quarantined.
     #[must_use]
-    pub fn begin_repair(&self, day: Day) -> Option<DayRepair> {
+    pub fn begin_repair(self: &Arc<Self>, day: Day) -> Option<DayRepair> {
         let _alone = self.checkpoints.writer.lock();
         let view = self.store().view();
         let damaged: Vec<u64> = view.quarantined().filter(|part| part.day == day && part.kind.has_samples()).map(|part| part.id).collect();
-        let since = self.applied()?.index;
-        (!damaged.is_empty()).then_some(DayRepair { day, since, damaged })
+        let (since, tombstones, rules_version) = {
+            let state = self.replicated.lock();
+            (state.applied?.index, state.tombstones.clone(), state.rules_version)
+        };
+        let range = |first_ms: Timestamp, last_ms: Timestamp| TimeRange {
+            after_ms: first_ms.max(day.first_ms()) - 1,
+            to_ms: last_ms.min(day.last_ms()),
+        };
+        let of_delete = |pending: &Tombstone| RepairPass {
+            matchers: pending.matchers.clone(),
+            range: range(pending.first_ms, pending.last_ms),
+            log_index: pending.version_before().index,
+        };
+        let whole = RepairPass { matchers: Vec::new(), range: range(day.first_ms(), day.last_ms()), log_index: since };
+        let passes = self.read_view().pending_on(day, &tombstones).map(of_delete).chain([whole]).collect();
+        (!damaged.is_empty()).then_some(DayRepair { day, since, damaged, passes, carries_hidden: rules_version >= RulesVersion::V7 })
     }
 
-    /// Takes in a piece of the day that was read from another replica after the repair began. This replica must have applied all that
+    /// Takes in a piece of a pass that was read from another replica after the repair began. This replica must have applied all that
     /// the piece holds; it is checkpointed first, so that no replay judges those entries again. Durable when it returns.
     ///
     /// # Errors
     /// [`StoreError::Cancelled`] if series were forgotten since the repair began, a series is not known here, or the store cannot be written.
-    pub fn add_repaired(&self, repair: &DayRepair, series: Vec<RepairSeries>) -> Result<(), StoreError> {
+    pub fn add_repaired(&self, repair: &DayRepair, pass: &RepairPass, series: Vec<RepairSeries>) -> Result<(), StoreError> {
         self.checkpoint()?;
         let _alone = self.checkpoints.writer.lock();
         let store = self.store();
@@ -66,12 +100,12 @@ impl Shard {
         for RepairSeries { labels, samples } in series {
             let (sid, record) = self.known_series(&view, labels)?;
             let mut runs = Runs::default();
-            runs.add(repair.since, &Deleted::default(), |out| -> Result<(), StoreError> {
+            runs.add(pass.log_index, &Deleted::default(), |out| -> Result<(), StoreError> {
                 *out = samples;
                 Ok(())
             })?;
             runs.finish();
-            sent.push(SentSeries { sid, record, runs });
+            sent.push(SentSeries { sid, record, runs, log_index: pass.log_index });
         }
         let _waited = self.applied();
         if self.removals.cleanup.lock().has_forgotten_since(repair.since) {
@@ -139,10 +173,15 @@ impl Shard {
         self.store().remember_newest(newest)
     }
 
-    /// Whether an undo could bring samples of a day back. Another replica does not send them, so a repair has to wait.
+    /// Whether an undo could bring samples of a day back that another replica does not send, so that a repair has to wait: the day has
+    /// expired, or a delete is pending while some replica may be of an earlier release.
     #[must_use]
-    pub fn hides_undoable(self: &Arc<Self>, day: Day) -> bool {
-        self.has_pending_delete(day) || self.cold().is_expired(day)
+    pub fn must_repair_wait(self: &Arc<Self>, day: Day) -> bool {
+        self.cold().is_expired(day) || (self.rules_version() < RulesVersion::V7 && self.has_pending_delete(day))
+    }
+
+    fn has_pending_delete(self: &Arc<Self>, day: Day) -> bool {
+        self.read_view().pending_on(day, &self.hidden().0).next().is_some()
     }
 
     /// Ends a repair after the whole day was taken in: the damaged parts are listed no more.
@@ -152,7 +191,7 @@ impl Shard {
     pub fn finish_repair(self: &Arc<Self>, repair: &DayRepair) -> Result<(), StoreError> {
         let _alone = self.checkpoints.writer.lock();
         let day = repair.day;
-        let is_hidden = self.hides_undoable(day);
+        let is_hidden = self.cold().is_expired(day) || (!repair.carries_hidden && self.has_pending_delete(day));
         let tombstones = self.hidden().0.meeting(day.first_ms(), day.last_ms());
         let was_undone = tombstones.iter().any(|tombstone| tombstone.is_undone() && tombstone.settled_index() > repair.since);
         if is_hidden || was_undone || self.removals.revealed_index.load(Ordering::SeqCst) > repair.since {

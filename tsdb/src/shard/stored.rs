@@ -87,6 +87,10 @@ impl Restored for State<'_, '_> {
         self.replicated.day_versions.add(day.first_ms(), day.last_ms(), version);
     }
 
+    fn day_before_deletes(&mut self, day: Day, version: DayVersion) {
+        self.replicated.day_versions.before_deletes.insert(day, version);
+    }
+
     fn cold(&mut self) -> &mut Cold {
         &mut self.replicated.cold
     }

@@ -9,23 +9,14 @@ use crate::head::{Decoded, Head};
 use crate::select::select;
 use crate::shard::locks::RwLockWriteGuard;
 use crate::state::{Replicated, Tombstone};
-use crate::store::Day;
 use model::SeriesId;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 impl Shard {
     /// The removals whose deletes wait for a `Settle` entry. Does not wait for apply.
     #[must_use]
     pub fn pending_removals(&self) -> BTreeSet<u64> {
         self.hidden().0.iter().filter_map(Tombstone::pending_removal).collect()
-    }
-
-    /// Whether a pending delete may hide samples of a day. A copy of its visible samples could not be undone. Reads the day's index.
-    #[must_use]
-    pub fn has_pending_delete(self: &Arc<Self>, day: Day) -> bool {
-        let tombstones = self.hidden().0.meeting(day.first_ms(), day.last_ms());
-        tombstones.iter().any(|tombstone| tombstone.is_pending() && self.read_view().may_have(&tombstone.matchers, day))
     }
 
     /// Applies a `Settle` entry. An undo is O(series that match), and reads the newest sample of those that have got no later one.
@@ -35,7 +26,7 @@ impl Shard {
             let Tombstone { first_ms, last_ms, .. } = *tombstone;
             self.head.write().forget_ended(first_ms, last_ms);
             self.reveal_in_head(state, tombstone)?;
-            state.day_versions.delete(first_ms, last_ms, DayVersion { index: log_index, time_ms: state.time_ms });
+            state.day_versions.delete(first_ms, last_ms, DayVersion { index: log_index, time_ms: state.time_ms }, state.rules_version);
             state.cold.restart_thaws(first_ms, last_ms);
         }
         self.told.all(state);

@@ -55,13 +55,6 @@ impl Cold {
         self.state.days.contains_key(&day)
     }
 
-    /// Returns a day whose object or index may still have something that a delete hides.
-    pub(crate) fn day_behind(&self, tombstone: &Tombstone) -> Option<Day> {
-        let is_behind = |cold: &&Arc<ColdDay>| cold.log_index < tombstone.log_index || self.to_index.contains_key(&cold.object.day);
-        let found = self.state.days_in(tombstone.first_ms, tombstone.last_ms).find(is_behind);
-        found.map(|cold| cold.object.day).filter(|_| !planted::is(Bug::ColdDeleteForgotten))
-    }
-
     fn put(&mut self, cold: ColdDay) -> Option<Arc<ColdDay>> {
         self.until_ms = self.until_ms.max(cold.object.day.last_ms());
         Arc::make_mut(&mut self.state).days.insert(cold.object.day, Arc::new(cold))
@@ -207,13 +200,48 @@ impl Replicated {
         self.cold.state.days.get(&day).filter(|_| self.day_versions.get(day) == Some(version))
     }
 
+    /// Returns a day whose object, upload or index may still have something that a delete hides.
+    pub(crate) fn day_behind(&self, tombstone: &Tombstone) -> Option<Day> {
+        let is_unindexed = |day: &Day| self.cold.to_index.contains_key(day);
+        let mut days = self.cold.state.days_in(tombstone.first_ms, tombstone.last_ms).map(|cold| cold.object.day);
+        self.object_behind(tombstone).or_else(|| days.find(is_unindexed)).filter(|_| !planted::is(Bug::ColdDeleteForgotten))
+    }
+
+    /// Returns a day whose object or upload is older than a delete.
+    pub(crate) fn object_behind(&self, tombstone: &Tombstone) -> Option<Day> {
+        let Tombstone { first_ms, last_ms, log_index, .. } = *tombstone;
+        let object = self.cold.state.days_in(first_ms, last_ms).find(|cold| cold.log_index < log_index);
+        let upload = self.valid_upload().filter(|upload| upload.version.index < log_index && tombstone.meets_day(upload.day));
+        object.map(|cold| cold.object.day).or(upload.map(|upload| upload.day))
+    }
+
+    /// Whether a day as of `version`, with the deletes since, is the day as it is now.
+    pub(crate) fn can_stand_for(&self, day: Day, version: DayVersion) -> bool {
+        let Some(current) = self.day_versions.get(day) else { return false };
+        if self.rules_version < RulesVersion::V7 {
+            return version == current;
+        }
+        // The deletes up to an object may be forgotten.
+        let of_object = self.cold.state.days.get(&day).map(|cold| cold.log_index);
+        let lowest = of_object.or_else(|| Some(self.day_versions.written(day)?.index));
+        lowest.is_some_and(|lowest| (lowest..=current.index).contains(&version.index))
+    }
+
+    /// The upload, unless a change of its day has made it useless.
+    pub(crate) fn valid_upload(&self) -> Option<&Upload> {
+        self.cold.state.upload.as_ref().filter(|upload| self.can_stand_for(upload.day, upload.version))
+    }
+
     /// Applies a `ColdBegin` entry.
     pub(crate) fn begin_upload(&mut self, upload: Upload) {
         let ColdState { days, upload: pending, garbage, .. } = &*self.cold.state;
         let live = days.values().map(|cold| &cold.object.stem).chain(pending.iter().map(|pending| &pending.stem));
         let is_new = live.chain(garbage.iter().map(|garbage| &garbage.stem)).all(|stem| *stem != upload.stem);
         let has_room = garbage.len() < GARBAGE_MAX && (1..=STEM_BYTES_MAX).contains(&upload.stem.len());
-        if is_new && has_room && self.rules_version >= RulesVersion::V3 && self.day_versions.get(upload.day) == Some(upload.version) {
+        // Every replica still has a pending delete, so whichever leads later brings the object up to date.
+        let is_next = |tombstone: &Tombstone| tombstone.is_pending() && tombstone.version_before() == upload.version;
+        let is_newest = self.day_versions.get(upload.day) == Some(upload.version) || self.tombstones.iter().any(is_next);
+        if is_new && has_room && is_newest && self.rules_version >= RulesVersion::V3 && self.can_stand_for(upload.day, upload.version) {
             self.cold.abandon_if(self.time_ms, |_| true);
             Arc::make_mut(&mut self.cold.state).upload = Some(upload);
         }
@@ -221,9 +249,9 @@ impl Replicated {
 
     /// Applies a `DayCold` entry, and returns whether the object is now that of its day.
     pub(crate) fn finish_upload(&mut self, version: DayVersion, object: ColdObject, series: RoaringBitmap) -> bool {
+        let is_unchanged = self.can_stand_for(object.day, version) || planted::is(Bug::ColdVersionUnchecked);
         let (day, cold) = (object.day, &mut self.cold);
         let Some(upload) = cold.state.upload.as_ref().filter(|upload| upload.stem == object.stem) else { return false };
-        let is_unchanged = self.day_versions.get(day) == Some(version) || planted::is(Bug::ColdVersionUnchecked);
         if (upload.day, upload.version) != (day, version) || !is_unchanged {
             cold.abandon_if(self.time_ms, |_| true);
             return false;
@@ -240,7 +268,7 @@ impl Replicated {
 
     /// Applies a `ColdAdvance` entry.
     pub(crate) fn advance_cold_day(&mut self, day: Day, version: DayVersion) {
-        if self.cold_day_at(day, version).is_some() {
+        if self.cold.has(day) && self.can_stand_for(day, version) {
             self.cold.change(day, |cold| cold.log_index = version.index);
         }
     }

@@ -18,6 +18,7 @@
 //!          | 30 cold day, upload or garbage (see `cold`)      (only after `ColdBegin`)
 //!          | 31 tombstone and its outcome (see `tombstones`) | 32 end of the days that were once dropped   (only from feature level 12 on)
 //!          | 33 time since which the metadata of families ages   (only from rules version 7 on)
+//!          | 36 version of a day before its last deletes (see `day_versions`)   (likewise)
 //! ```
 //!
 //! Sealed chunks are not here: the same checkpoint writes them to parts.
@@ -102,6 +103,8 @@ enum Kind {
     OnceDropped = 32,
     /// Written only under version 7 of the write rules: from feature level 13 on.
     FamiliesAging = 33,
+    /// Likewise.
+    DayBeforeDeletes = 36,
 }
 
 /// Gathers records into pages and hands each full page to `sink`.
@@ -202,6 +205,7 @@ impl<F: FnMut(&[u8]) -> Result<(), StoreError>> PageWriter<F> {
             }
         };
         day_versions.write(|version| record(Kind::DayVersion, version));
+        day_versions.write_before_deletes(|version| record(Kind::DayBeforeDeletes, version));
         cold.write(|cold| record(Kind::Cold, cold));
         id_ranges(forgotten).for_each(|range| record(Kind::Forgotten, &encode_id_range(&range)));
         forwarding.write(|destination| record(Kind::Forwarding, destination));
@@ -338,6 +342,8 @@ pub(crate) trait Restored {
     fn once_dropped(&mut self, before_ms: i64);
     /// The version of a day.
     fn day_version(&mut self, day: Day, version: DayVersion);
+    /// The version of a day before its last deletes. It follows the versions of all days.
+    fn day_before_deletes(&mut self, day: Day, version: DayVersion);
     /// The state taken so far, to which cold days are added.
     fn cold(&mut self) -> &mut super::Cold;
     /// The state taken so far, to which destinations are added.
@@ -403,6 +409,10 @@ pub(crate) fn read_page(page: &[u8], into: &mut impl Restored) -> Result<(), Unr
                 let (day, version) = DayVersions::read_record(&mut r)?;
                 into.day_version(day, version);
             }
+            k if k == Kind::DayBeforeDeletes as u8 => {
+                let (day, version) = DayVersions::read_record(&mut r)?;
+                into.day_before_deletes(day, version);
+            }
             k if k == Kind::Forwarding as u8 => into.forwarding().read(&mut r)?,
             k if k == Kind::Cold as u8 => into.cold().read(&mut r)?,
             k if k == Kind::Exemplar as u8 => into.exemplars().read(&mut r)?,
@@ -421,7 +431,9 @@ pub(crate) fn read_page(page: &[u8], into: &mut impl Restored) -> Result<(), Unr
             k if k == Kind::FamiliesAging as u8 => into.families().aging_since_ms = Some(i64::from_le_bytes(r.array()?)),
             k if k == Kind::Forgotten as u8 => into.forgotten(read_id_range(&mut r)?),
             k if k == Kind::Pair as u8 => into.pair(r.varint_u32()?, r.text()?, r.text()?),
-            found => return Err(UnknownFormat { what: "the kind of a checkpoint's page", found, known: Kind::FamiliesAging as u8 }.into()),
+            found => {
+                return Err(UnknownFormat { what: "the kind of a checkpoint's page", found, known: Kind::DayBeforeDeletes as u8 }.into());
+            }
         }
     }
     Ok(())

@@ -127,6 +127,7 @@ impl Restored for Sink {
     fn imported(&mut self, _: u64) {}
     fn once_dropped(&mut self, _: i64) {}
     fn day_version(&mut self, _: crate::store::Day, _: DayVersion) {}
+    fn day_before_deletes(&mut self, _: crate::store::Day, _: DayVersion) {}
     fn replicated(&mut self, _: Replicated) {
         self.taken += 1;
     }

@@ -9,6 +9,7 @@ mod undoable;
 pub(crate) use deleted::Deleted;
 pub(crate) use undoable::Undoable;
 
+use super::DayVersion;
 use crate::entry::{Settlement, put_matchers, read_matchers};
 use crate::error::Corruption;
 use crate::store::Day;
@@ -38,6 +39,15 @@ pub(crate) struct Tombstone {
 impl Tombstone {
     pub(crate) fn meets(&self, first_ms: Timestamp, last_ms: Timestamp) -> bool {
         self.first_ms <= last_ms && first_ms <= self.last_ms
+    }
+
+    pub(crate) fn meets_day(&self, day: Day) -> bool {
+        self.meets(day.first_ms(), day.last_ms())
+    }
+
+    /// The version of a copy that still has what this delete hides.
+    pub(crate) fn version_before(&self) -> DayVersion {
+        DayVersion { index: self.log_index.saturating_sub(1), time_ms: self.time_ms }
     }
 
     fn covers(&self, labels: &Labels) -> bool {

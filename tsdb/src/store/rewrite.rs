@@ -224,6 +224,8 @@ pub(crate) struct SentSeries {
     /// As this replica knows the series.
     pub(crate) record: SeriesRecord,
     pub(crate) runs: Runs,
+    /// The log index of its pages.
+    pub(crate) log_index: u64,
 }
 
 impl ShardStore {
@@ -231,13 +233,14 @@ impl ShardStore {
     ///
     /// # Errors
     /// As [`CheckpointWriter::commit`].
-    pub(crate) fn add_part(&self, day: Day, log_index: u64, hash_key: u64, series: &[SentSeries]) -> Result<(), StoreError> {
+    pub(crate) fn add_part(&self, day: Day, written_at: u64, hash_key: u64, series: &[SentSeries]) -> Result<(), StoreError> {
         self.change(|writer| {
             let mut part = writer.part(day)?;
-            for SentSeries { sid, record, runs } in series {
+            for SentSeries { sid, record, runs, log_index } in series {
                 begin_series(&mut part, *sid, record, hash_key)?;
-                put_runs(&mut part, runs, log_index)?;
+                put_runs(&mut part, runs, *log_index)?;
             }
+            part.count_as_written_at(written_at);
             part.finish()
         })
     }

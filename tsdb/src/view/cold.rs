@@ -2,6 +2,7 @@
 
 use super::{ReadError, ReadView, TimeRange, Wanted};
 use crate::cold::{ColdDay, ColdSource, ColdState};
+use crate::state::{Tombstone, Tombstones};
 use crate::stats::series_digest;
 use crate::store::{Day, StoredPage};
 use model::Matcher;
@@ -28,6 +29,14 @@ impl ReadView {
     #[must_use]
     pub fn without_expired(mut self) -> Self {
         self.dropped_before_ms = self.dropped_before_ms.max(self.cold.expired_before_ms());
+        self
+    }
+
+    /// Shows the samples that only the pending deletes after entry `log_index` hide. A copy of this view must get that log index, so that
+    /// these deletes hide them there too (`invariants.md` C14).
+    #[must_use]
+    pub fn before_pending_deletes(mut self, log_index: u64) -> Self {
+        self.tombstones = self.tombstones.only(|tombstone| !tombstone.is_pending() || tombstone.log_index <= log_index);
         self
     }
 
@@ -211,6 +220,13 @@ impl ReadView {
             || !is_empty(self.listed(matchers, within(TimeRange::ALL, day)).map(|listed| listed.in_head))
     }
 
+    /// Those of `tombstones` that are pending and may hide samples of a day.
+    pub(crate) fn pending_on<'t>(&self, day: Day, tombstones: &'t Tombstones) -> impl Iterator<Item = &'t Tombstone> {
+        tombstones
+            .iter()
+            .filter(move |tombstone| tombstone.is_pending() && tombstone.meets_day(day) && self.may_have(&tombstone.matchers, day))
+    }
+
     /// Hashes the labels, timestamp, start and value of every sample in the range, wherever it is stored.
     ///
     /// # Errors
@@ -228,9 +244,11 @@ impl ReadView {
     pub(crate) fn digest_without_source(&self) -> Result<u64, ReadError> {
         let of_cold_day = |cold: &Arc<ColdDay>| {
             let day = cold.object.day;
-            let later =
-                self.tombstones.hiding().filter(|later| later.log_index > cold.log_index && later.meets(day.first_ms(), day.last_ms()));
-            later.fold(xxh3_64_with_seed(&cold.object.hash, day.0.into()), |hash, later| {
+            let later = self.tombstones.only(|later| later.log_index > cold.log_index && later.meets_day(day));
+            // A final delete between a pending one and the upload is not in the object, and only some replicas still know it.
+            let is_carrying = later.iter().next().is_some_and(|first| first.undoable.is_some() && first.log_index == cold.log_index + 1);
+            let known = later.hiding().filter(|later| !is_carrying || later.is_pending());
+            known.fold(xxh3_64_with_seed(&cold.object.hash, day.0.into()), |hash, later| {
                 xxh3_64_with_seed(&later.log_index.to_le_bytes(), hash)
             })
         };

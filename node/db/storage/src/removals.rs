@@ -1,7 +1,6 @@
 //! Deletes and lowered retentions that can be undone (`invariants.md` C14): lists them in the meta group, and ends them.
 
 mod log;
-mod repairs;
 
 pub use log::describe;
 
@@ -10,7 +9,7 @@ use crate::admin::{self, AdminError, Selection};
 use crate::shard::LocalShard;
 use cluster::ClusterHandle;
 use cluster::meta_client::{MetaError, propose};
-use futures::future::{BoxFuture, join4};
+use futures::future::{BoxFuture, join3};
 use meta::removal::{ChangeOrigin, Removal, RemovalCommand, RemovalState, Removed, SELECTORS_BYTES_MAX};
 use meta::state::WorkspaceRecord;
 use meta::{MetaCommand, MetaResponse, MetaState};
@@ -131,7 +130,7 @@ pub(crate) fn expiry_delay(meta: &MetaState, workspace: &WorkspaceRecord, cold_g
 pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
     // A shard without a leader holds up an undo, but must not delay the release of disk space.
     Box::pin(async move {
-        join4(log::run(node.cluster()), expire(node.cluster()), finish_undos(&node), repairs::run(&node)).await;
+        join3(log::run(node.cluster()), expire(node.cluster()), finish_undos(&node)).await;
     })
 }
 

@@ -55,7 +55,7 @@ fn of_replica(node: &StorageHandle, LocalShard { id, shard, .. }: &LocalShard) -
         let what = format!("the removal of deleted samples from {} in shard {id}", date(day));
         Work::waiting(Duty::Erasure, what, day_patience(node).saturating_add(ERASURE_DELAY)).at(index)
     };
-    let damaged = shard.damaged_days().into_iter().find(|(day, has_samples)| *has_samples && !shard.hides_undoable(*day));
+    let damaged = shard.damaged_days().into_iter().find(|(day, has_samples)| *has_samples && !shard.must_repair_wait(*day));
     [
         shard.wants_checkpoint(false).map(checkpoint),
         shard.day_to_rewrite().map(rewrite),

@@ -28,6 +28,8 @@ pub struct DayEncoder {
     range: TimeRange,
     /// Whether the series of a metric stay together, so that a query of one metric reads few blocks.
     keeps_order: bool,
+    /// The log index after which pending deletes leave their samples in the object.
+    carries_after: u64,
     step_blocks: usize,
     /// The series that are left, by metric name, with the next one last. `None` before the first step.
     ids: Option<Vec<u32>>,
@@ -39,14 +41,23 @@ impl DayEncoder {
     #[must_use]
     pub fn new(shard: Arc<Shard>, day: Day, keys: Keys, stem: String) -> Self {
         let range = TimeRange { after_ms: day.first_ms() - 1, to_ms: day.last_ms() };
-        Self { shard, range, keeps_order: false, step_blocks: STEP_BLOCKS, ids: None, writer: DayWriter::new(keys, stem) }
+        Self {
+            shard,
+            range,
+            keeps_order: false,
+            carries_after: u64::MAX,
+            step_blocks: STEP_BLOCKS,
+            ids: None,
+            writer: DayWriter::new(keys, stem),
+        }
     }
 
-    /// As [`DayEncoder::new`], for the cold tier. See [`DayWriter::for_cold`].
+    /// As [`DayEncoder::new`], for the cold tier: the object also has what pending deletes hide. See [`DayWriter::for_cold`].
     #[must_use]
     pub fn for_cold(shard: Arc<Shard>, day: Day, keys: Keys, stem: String) -> Self {
         Self {
             keeps_order: true,
+            carries_after: 0,
             step_blocks: COLD_STEP_BLOCKS,
             writer: DayWriter::for_cold(keys.clone(), stem.clone()),
             ..Self::new(shard, day, keys, stem)
@@ -64,7 +75,7 @@ impl DayEncoder {
     /// # Errors
     /// The shard cannot be read.
     pub fn step(&mut self) -> Result<(), ReadError> {
-        let view = self.shard.read_view();
+        let view = self.shard.read_view().before_pending_deletes(self.carries_after);
         let name_of = |labels: Labels| Some(Labels::from_sorted(labels.get(METRIC_NAME).map(|name| (METRIC_NAME, name))));
         let mut ids = match self.ids.take() {
             Some(ids) => ids,

@@ -6,7 +6,7 @@ use super::recorders;
 use crate::clock::SimClock;
 use crate::interposed;
 use crate::network::host_of;
-use crate::nodes::bucket::{Bucket, ObjectFault};
+use crate::nodes::bucket::{Bucket, ObjectFault, StoreFault};
 use crate::nodes::client::{Ask, Clients, Job};
 use crate::nodes::control::{CLIENTS, Control, directory};
 use crate::nodes::http::Request;
@@ -133,6 +133,13 @@ impl Cluster {
     pub fn set_faulty_object(&self, faulty: Option<(&str, ObjectFault)>) {
         if let Some(bucket) = self.bucket.get() {
             bucket.set_faulty(faulty);
+        }
+    }
+
+    /// Makes the whole cold store fail, or ends that.
+    pub fn set_store_fault(&self, fault: Option<StoreFault>) {
+        if let Some(bucket) = self.bucket.get() {
+            bucket.set_fault(fault);
         }
     }
 

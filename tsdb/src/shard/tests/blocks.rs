@@ -149,7 +149,7 @@ fn damaged_file_goes_unread_once_nobody_needs_it_and_another_replica_brings_back
     assert!(refused.unwrap_err().is_damage());
 
     let repair = replica.shard.begin_repair(part.day).unwrap();
-    replica.shard.add_repaired(&repair, sent(&other, part.day)).unwrap();
+    replica.shard.add_repaired(&repair, &repair.passes[0], sent(&other, part.day)).unwrap();
     replica.shard.finish_repair(&repair).unwrap();
     replica.db.compact_all();
     assert_eq!((replica.db.background_errors(), scrub_all(&replica)), (0, 0));

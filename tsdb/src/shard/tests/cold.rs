@@ -239,7 +239,7 @@ fn a_damaged_part_of_a_cold_day_is_repaired_before_it_is_released() {
     leader.checkpoint().unwrap();
     assert_eq!(leader.damaged_days(), [(OLD, true)]);
     let repair = leader.begin_repair(OLD).unwrap();
-    leader.add_repaired(&repair, blocks::sent(&world.replicas[ALL_LOCAL], OLD)).unwrap();
+    leader.add_repaired(&repair, &repair.passes[0], blocks::sent(&world.replicas[ALL_LOCAL], OLD)).unwrap();
     leader.finish_repair(&repair).unwrap();
     world.replicas[LEADER].clean_up();
     assert!(!has_samples_of_old(&leader));

@@ -183,7 +183,7 @@ impl Story {
                 self.write_young();
                 let sent = self.sent(part.day);
                 self.delete(deleted, 10 * HOUR, 0);
-                shard.add_repaired(&repair, sent).unwrap();
+                shard.add_repaired(&repair, &repair.passes[0], sent).unwrap();
                 shard.finish_repair(&repair).unwrap();
             }
             // An index is made anew from the samples.

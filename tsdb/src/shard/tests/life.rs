@@ -601,7 +601,7 @@ fn damaged_day_is_replaced_by_what_another_replica_holds() {
             ControlFlow::Continue(())
         })
         .unwrap();
-        replica.shard.add_repaired(&repair, piece).unwrap();
+        replica.shard.add_repaired(&repair, &repair.passes[0], piece).unwrap();
         assert!(replica.shard.read_view().select(&[], TimeRange::ALL, |_| ControlFlow::Continue(())).is_err(), "not before it is whole");
     }
     replica.shard.finish_repair(&repair).unwrap();
@@ -625,7 +625,7 @@ fn c14_a_series_that_was_deleted_before_its_day_was_repaired_is_listed_no_more()
     assert!(matches!(left, StoreError::Quarantined { day, .. } if day == part.day.0), "{left}");
     assert_eq!((tombstones(&replica.shard), kinds(&replica.shard)), (1, vec![PartKind::Flush, PartKind::Day]), "the other day is done");
     let repair = replica.shard.begin_repair(part.day).unwrap();
-    replica.shard.add_repaired(&repair, blocks::sent(&replica.full_replay(), part.day)).unwrap();
+    replica.shard.add_repaired(&repair, &repair.passes[0], blocks::sent(&replica.full_replay(), part.day)).unwrap();
     replica.shard.finish_repair(&repair).unwrap();
     let hosts = |replica: &Replica| replica.shard.read_view().label_values("instance", &[], TimeRange::ALL, 0).unwrap();
     let kept = ["host-0", "host-1", "host-2", "host-4"];

@@ -124,7 +124,7 @@ fn repair(replica: &Replica, other: &Replica, parts: &[StoredPart]) {
     assert_eq!(scrub(shard), parts.len());
     for (day, _) in shard.damaged_days().into_iter().filter(|(_, has_samples)| *has_samples) {
         let repair = shard.begin_repair(day).unwrap();
-        shard.add_repaired(&repair, sent(other, day)).unwrap();
+        shard.add_repaired(&repair, &repair.passes[0], sent(other, day)).unwrap();
         let newest = other.shard.newest_on(day, &shard.deleted_series(day).unwrap()).unwrap();
         shard.add_newest(&newest).unwrap();
         shard.finish_repair(&repair).unwrap();

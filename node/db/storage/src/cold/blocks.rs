@@ -26,8 +26,6 @@ pub(super) enum PendingDeletes {
     Keep,
     /// Leaves them out, as queries do.
     Omit,
-    /// Fails if there can be any.
-    Refuse,
 }
 
 /// A paced read of one object.
@@ -57,12 +55,8 @@ impl<'a> Blocks<'a> {
         pending: PendingDeletes,
     ) -> Result<(Self, DayVersion), ColdError> {
         let (shard, day) = (Arc::clone(&local.shard), Arc::clone(cold));
-        // A delete or an undo between these steps changes the version.
-        let read = move || {
-            let is_refused = pending == PendingDeletes::Refuse && shard.has_pending_delete(day.object.day);
-            let deletes = shard.cold_deletes(&day).filter(|_| !is_refused)?;
-            Some((!deletes.has_pending() && shard.is_wholly_deleted(day.object.day), deletes))
-        };
+        // In this order, the deletes include all that have emptied the day.
+        let read = move || Some((shard.is_wholly_deleted(day.object.day), shard.cold_deletes(&day)?));
         let (is_wholly_deleted, deletes) = task::blocking(read).await.map_err(ColdError::unavailable)?.ok_or(ColdError::Changed)?;
         let deletes = if pending == PendingDeletes::Keep { deletes.without_pending() } else { deletes };
         if is_wholly_deleted && !deletes.is_empty() {

@@ -1,12 +1,12 @@
 //! Before a new object becomes the only copy of a day, another replica reads it from the store and compares it with its own samples.
 
 use super::blocks::{Blocks, PendingDeletes};
-use super::leader::{catch_up, compute, unreadable, version_of};
-use super::object::BlockSeries;
+use super::leader::{catch_up, compute, unreadable};
 use super::rpc::{self, Request, Response};
 use super::{ColdError, health, store};
 use crate::StorageHandle;
 use crate::shard::LocalShard;
+use base::task;
 use model::{Labels, ShardId, StoreId};
 use objects::Store;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tsdb::TimeRange;
 use tsdb::chunk::Samples;
-use tsdb::cold::{ColdObject, digest_of};
+use tsdb::cold::{ColdDeletes, ColdObject, Upload, digest_of};
 use tsdb::store::Day;
 
 /// The time for reading one day back. A node that stops answering pings is given up much earlier.
@@ -39,7 +39,7 @@ pub(super) struct Candidate {
 pub(super) enum Comparison {
     Same,
     Different,
-    /// The day has another version than the upload, or the upload was abandoned.
+    /// The day has changed too much for the upload, or the upload was abandoned.
     Outdated,
 }
 
@@ -85,7 +85,8 @@ pub(super) async fn confirm(node: &Arc<StorageHandle>, local: &LocalShard, objec
     Err(failure)
 }
 
-/// Compares an object with this node's replica. For a cold day, that is the old object without the deleted samples.
+/// Compares an object with this node's replica, including what pending deletes hide. For a cold day, that is the old object without the
+/// deleted samples.
 pub(super) async fn serve(node: &StorageHandle, candidate: Candidate) -> Result<Comparison, ColdError> {
     let Candidate { shard, day, stem, hash, bytes, samples, key } = candidate;
     let (day, no_replica) = (Day(day), || ColdError::unavailable(format_args!("shard {shard} has no running replica here")));
@@ -93,47 +94,46 @@ pub(super) async fn serve(node: &StorageHandle, candidate: Candidate) -> Result<
         (node.shards().serving(ShardId(shard)).ok_or_else(no_replica)?, ColdObject { day, stem, hash, bytes, samples, key });
     let _slot = node.cold().comparisons.acquire().await.map_err(ColdError::unavailable)?;
     catch_up(node, &local).await?;
-    if !is_current(&local, &object).await {
-        return Ok(Comparison::Outdated);
-    }
+    let Some(upload) = upload_of(&local, &object).await else { return Ok(Comparison::Outdated) };
     let store = store(node).await?;
-    let (mut blocks, mut stored) = (Blocks::open(node, &local, &store, &object).await?, Digest::default());
-    while let Some(block) = blocks.next().await? {
-        stored = compute(move || stored.with_block(&block)).await?;
-    }
-    let is_same = (stored.samples, blocks.bytes_read()) == (samples, bytes) && stored == Box::pin(own(node, &local, &store, day)).await?;
+    let (own, deletes) = Box::pin(own(node, &local, &store, upload)).await?;
+    let mut blocks = Blocks::open(node, &local, &store, &object).await?;
+    let stored = Box::pin(Digest::of(&mut blocks, &deletes)).await?;
+    let is_same = (stored.read, blocks.bytes_read()) == (samples, bytes) && stored.kept() == own.kept();
     // The folder may have been unmounted since the last check, so that the object is on this node's own disk.
     store::check(node).await?;
-    Ok(match (is_current(&local, &object).await, is_same) {
+    Ok(match (upload_of(&local, &object).await.is_some(), is_same) {
         (false, _) => Comparison::Outdated,
         (true, true) => Comparison::Same,
         (true, false) => Comparison::Different,
     })
 }
 
-/// Whether the object is the pending upload, and the day still has its version.
-async fn is_current(local: &LocalShard, object: &ColdObject) -> bool {
-    let version = version_of(local, object.day).await.ok();
-    let cold = local.shard.cold();
-    cold.upload.as_ref().is_some_and(|upload| upload.stem == object.stem && upload.day == object.day && Some(upload.version) == version)
+/// Returns the upload of the object, unless it was abandoned or has become useless.
+async fn upload_of(local: &LocalShard, object: &ColdObject) -> Option<Upload> {
+    let shard = Arc::clone(&local.shard);
+    let upload = task::blocking(move || shard.valid_upload()).await.ok()?;
+    upload.filter(|upload| upload.stem == object.stem && upload.day == object.day)
 }
 
-async fn own(node: &StorageHandle, local: &LocalShard, store: &Store, day: Day) -> Result<Digest, ColdError> {
-    let mut digest = Digest::default();
+/// Hashes this replica's copy of the day. Also returns the deletes that may have become final during the upload, which neither side counts.
+/// They are read after the copy is opened, so that they include all that it lacks.
+async fn own(node: &StorageHandle, local: &LocalShard, store: &Store, upload: Upload) -> Result<(Digest, ColdDeletes), ColdError> {
+    let day = upload.day;
     if let Some(cold) = local.shard.cold().days.get(&day).cloned() {
-        let (mut blocks, _) = Blocks::without_deleted(node, local, store, &cold, PendingDeletes::Omit).await?;
-        while let Some(block) = blocks.next().await? {
-            digest = compute(move || digest.with_block(&block)).await?;
-        }
-        return Ok(digest);
+        let (mut blocks, _) = Blocks::without_deleted(node, local, store, &cold, PendingDeletes::Keep).await?;
+        let deletes = local.shard.deletes_since(&upload);
+        return Ok((Digest::of(&mut blocks, &deletes).await?, deletes));
     }
     let (shard, range) = (Arc::clone(&local.shard), TimeRange { after_ms: day.first_ms() - 1, to_ms: day.last_ms() });
     let read = move || {
-        let selected = shard.read_view().select(&[], range, |series| {
-            digest.add(series.sid, series.labels, &series.samples());
+        let view = shard.read_view().before_pending_deletes(0);
+        let (mut digest, deletes) = (Digest::default(), shard.deletes_since(&upload));
+        let selected = view.select(&[], range, |series| {
+            digest.add_undeleted(series.sid, series.labels, series.samples(), &deletes);
             ControlFlow::Continue(())
         });
-        selected.map(|()| digest)
+        selected.map(|()| (digest, deletes))
     };
     compute(read).await?.map_err(|error| unreadable(local, &error))
 }
@@ -143,18 +143,38 @@ async fn own(node: &StorageHandle, local: &LocalShard, store: &Store, day: Day) 
 struct Digest {
     hash: u64,
     samples: u64,
+    /// The number of samples with the deleted ones.
+    read: u64,
 }
 
 impl Digest {
+    async fn of(blocks: &mut Blocks<'_>, deletes: &ColdDeletes) -> Result<Self, ColdError> {
+        let mut digest = Self::default();
+        while let Some(block) = blocks.next().await? {
+            let deletes = deletes.clone();
+            let add = move || {
+                block.into_iter().for_each(|(sid, labels, samples)| digest.add_undeleted(sid, &labels, samples, &deletes));
+                digest
+            };
+            digest = compute(add).await?;
+        }
+        Ok(digest)
+    }
+
+    fn add_undeleted(&mut self, sid: u32, labels: &Labels, mut samples: Samples, deletes: &ColdDeletes) {
+        self.read += (samples.ts.len() + samples.records.len()) as u64;
+        deletes.remove_deleted(labels, &mut samples);
+        self.add(sid, labels, &samples);
+    }
+
     fn add(&mut self, sid: u32, labels: &Labels, samples: &Samples) {
         // An odd factor loses no bit of the sum.
         self.hash = self.hash.wrapping_add(digest_of(labels, samples).wrapping_mul(2 * u64::from(sid) + 1));
         self.samples += (samples.ts.len() + samples.records.len()) as u64;
     }
 
-    fn with_block(mut self, block: &BlockSeries) -> Self {
-        block.iter().for_each(|(sid, labels, samples)| self.add(*sid, labels, samples));
-        self
+    const fn kept(self) -> (u64, u64) {
+        (self.hash, self.samples)
     }
 }
 
@@ -165,11 +185,12 @@ mod tests {
     type Piece<'a> = (u32, &'a str, &'a [(i64, f64)]);
 
     fn digest(pieces: &[Piece<'_>]) -> Digest {
-        let piece = |(sid, name, samples): &Piece<'_>| {
+        let mut digest = Digest::default();
+        for (sid, name, samples) in pieces {
             let (ts, values) = samples.iter().copied().unzip();
-            (*sid, Labels::from_pairs([("__name__", *name)]), Samples { ts, values, records: Vec::new() })
-        };
-        Digest::default().with_block(&pieces.iter().map(piece).collect())
+            digest.add(*sid, &Labels::from_pairs([("__name__", *name)]), &Samples { ts, values, records: Vec::new() });
+        }
+        digest
     }
 
     #[test]

@@ -58,11 +58,10 @@ pub(super) async fn catch_up(node: &StorageHandle, local: &LocalShard) -> Result
     Box::pin(ready(node, local, KnownMap::ANY, Instant::now() + BARRIER_TIMEOUT)).await.map(drop).map_err(ColdError::unavailable)
 }
 
-/// The current version of a day. [`ColdError::Changed`] if it has expired.
+/// Returns [`tsdb::Shard::object_version`], or else [`ColdError::Changed`].
 pub(super) async fn version_of(local: &LocalShard, day: Day) -> Result<DayVersion, ColdError> {
     let shard = Arc::clone(&local.shard);
-    let versions = task::blocking(move || shard.day_versions()).await.map_err(ColdError::unavailable)?;
-    versions.into_iter().flatten().find(|(of, _)| *of == day).map(|(_, version)| version).ok_or(ColdError::Changed)
+    task::blocking(move || shard.object_version(day)).await.map_err(ColdError::unavailable)?.ok_or(ColdError::Changed)
 }
 
 /// Runs `work` on a thread that gives way to writes, and then pauses for as long, so that a job takes at most half of a core.

@@ -169,7 +169,7 @@ pub(super) fn next(Leader { node, local, .. }: &Leader, led_for: Duration) -> Op
     let wanted_key = meta.cold.as_ref().and_then(|cold| cold.rewrites.get(local.workspace.as_str())).copied();
     let wanted_key = wanted_key.filter(|key| *key <= newest_key(node, local)).unwrap_or(0);
     let old_days = cold.days.values().filter(|day| day.object.key < wanted_key).map(|day| day.object.day);
-    let to_rewrite: BTreeSet<Day> = old_days.filter(|day| !cold.is_expired(*day) && !local.shard.has_pending_delete(*day)).collect();
+    let to_rewrite: BTreeSet<Day> = old_days.filter(|day| !cold.is_expired(*day) && local.shard.object_version(*day).is_some()).collect();
 
     let mut work = local.cold.lock();
     forget_outdated(&mut work, &cold, now_ms, node.cluster().config().cold.settle.max(HOLD_MIN));

@@ -98,10 +98,10 @@ impl ColdRead {
         self,
         node: &StorageHandle,
         local: Arc<LocalShard>,
-        work: impl FnOnce(&LocalShard, &ReadView) -> Result<T, ReadError> + Send + 'static,
+        work: impl FnOnce(&LocalShard, ReadView) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, ReadError> {
         let (shard, may_wait) = (local.id, self.0.as_ref().is_some_and(|source| source.online.is_some()));
-        let work = move || work(&local, &self.view(&local)).map_err(|error| self.explain(error));
+        let work = move || work(&local, self.view(&local)).map_err(|error| self.explain(error));
         let done = Box::pin(async move {
             match may_wait {
                 true => task::evaluating(work).await.map_err(|error| error.to_string()),
@@ -117,7 +117,7 @@ impl ColdRead {
 async fn connect(node: &StorageHandle, request: Request<'_>, owner: Owner, needs: Needs) -> Result<Option<Online>, ReadError> {
     let Request { local, range, downloads, deadline, cancelled } = request;
     let is_exact = !matches!(needs, Needs::AtMost(_));
-    let plan = move |local: &LocalShard, view: &ReadView| plan(view, range, needs).map_err(|error| storage_error(&local.suspicion, &error));
+    let plan = move |local: &LocalShard, view: ReadView| plan(&view, range, needs).map_err(|error| storage_error(&local.suspicion, &error));
     let plan = ColdRead::default().compute(node, Arc::clone(local), plan).await?;
     let days: Vec<_> = plan.iter().map(|(day, _)| Arc::clone(day)).collect();
     let Some(newest_key) = days.iter().map(|day| day.object.key).max() else { return Ok(None) };

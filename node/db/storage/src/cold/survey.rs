@@ -138,7 +138,7 @@ fn report(node: &StorageHandle, local: &LocalShard, verify_from_ms: Option<Times
     // A restore waits for these days, so they include those that only have to settle, and none that cannot cool.
     let settled_ms = node.cluster().time().latest().saturating_add(health::millis(node.cluster().config().cold.settle + TIMEOUT));
     let waiting = ages.zip(workspace).map(|(ages, workspace)| ages.days_to_cool(local, workspace, settled_ms));
-    let pending_days = cold.days.keys().filter(|day| local.shard.has_pending_delete(**day)).count();
+    let outdated = versions.iter().filter(|(day, version)| cold.days.get(day).is_some_and(|held| held.log_index < version.index));
     let mut report = ShardReport {
         shard: local.id.0,
         term: local.group.status().term,
@@ -147,7 +147,7 @@ fn report(node: &StorageHandle, local: &LocalShard, verify_from_ms: Option<Times
         waiting_days: waiting.into_iter().flatten().map(|(day, _)| day.0).collect(),
         uploading_day: cold.upload.as_ref().map(|upload| upload.day.0),
         local_bytes: local.shard.stored_bytes(),
-        objects_with_deletes: (local.shard.cold_days_with_deletes().len() + pending_days) as u64,
+        objects_with_deletes: outdated.count() as u64,
         garbage_objects: cold.garbage.len() as u64,
         ..ShardReport::default()
     };

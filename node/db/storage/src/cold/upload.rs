@@ -30,7 +30,7 @@ pub(super) async fn run(leader: &Leader, day: Day, version: DayVersion) -> Resul
     }
     let transfer = Transfer { leader, store, keys, stem };
     let directory = match leader.cold_day(day) {
-        Some(cold) => Box::pin(transfer.copy(&cold, version)).await?,
+        Some(cold) => Box::pin(transfer.copy(&cold)).await?,
         None => Box::pin(transfer.encode(day)).await?,
     };
     let (object, series) = Box::pin(transfer.finish(day, directory)).await?;
@@ -73,13 +73,10 @@ impl Transfer<'_> {
         Ok(encoder.into_directory())
     }
 
-    /// Writes the segments of a cold day again, without its deleted samples.
-    async fn copy(&self, cold: &Arc<ColdDay>, version: DayVersion) -> Result<DayDirectory, ColdError> {
-        let (mut blocks, read_version) =
-            Blocks::without_deleted(&self.leader.node, &self.leader.local, &self.store, cold, PendingDeletes::Refuse).await?;
-        if read_version != version {
-            return Err(ColdError::Changed);
-        }
+    /// Writes the segments of a cold day again, without the samples of final deletes.
+    async fn copy(&self, cold: &Arc<ColdDay>) -> Result<DayDirectory, ColdError> {
+        let (mut blocks, _) =
+            Blocks::without_deleted(&self.leader.node, &self.leader.local, &self.store, cold, PendingDeletes::Keep).await?;
         let mut writer = Box::new(DayWriter::for_cold(self.keys.clone(), self.stem.clone()));
         while let Some(block) = blocks.next().await? {
             let add = move || {

@@ -87,7 +87,10 @@ pub(super) async fn read_local(
         }
         _ => ColdRead::default(),
     };
-    cold.compute(node, local, move |local, view| read(local, view, &spec, &cancelled)).await
+    let work = move |local: &LocalShard, view: ReadView| {
+        read(local, &view.before_pending_deletes(spec.carries_after.unwrap_or(u64::MAX)), &spec, &cancelled)
+    };
+    cold.compute(node, local, work).await
 }
 
 /// Until when a replica waits for its read barrier. A request that downloads gives one replica all its time, but only for downloading.

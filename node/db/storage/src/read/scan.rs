@@ -168,7 +168,7 @@ async fn run_local(
             ColdRead::prepare(node, request, || Needs::AtMost(ids.clone())).await?
         }
     };
-    let work = move |local: &LocalShard, view: &ReadView| {
+    let work = move |local: &LocalShard, view: ReadView| {
         let scanned = match step {
             Step::List { matcher_sets, added_label, .. } => {
                 let key = |labels| (!cancelled.load(Ordering::Relaxed)).then(|| with_label(labels, added_label.as_ref()));
@@ -176,7 +176,7 @@ async fn run_local(
                 ids.map(|ids| ids.map(|ids| Scanned { ids, ..Scanned::default() }))
             }
             Step::Page { ids, bytes_max, newest_only } => {
-                let page = page::read(view, &ids, range, page::Limits::new(bytes_max, newest_only), &cancelled);
+                let page = page::read(&view, &ids, range, page::Limits::new(bytes_max, newest_only), &cancelled);
                 page.map(|page| page.map(|page| Scanned { page, ..Scanned::default() }))
             }
         };

@@ -403,6 +403,7 @@ fn to_wire(node: &StorageHandle, workspace: &str, shard: ShardId, spec: &ReadSpe
         limit: spec.limit.map_or(0, |l| l as u64),
         ticket: spec.memory.as_ref().map(|claim| claim.ticket().into()),
         skips_barrier: spec.skips_barrier,
+        carries_after: spec.carries_after,
         ..ReadRequest::default()
     };
     let kind = match &spec.kind {
@@ -494,7 +495,7 @@ pub fn from_wire(request: &ReadRequest) -> Result<ReadSpec, tonic::Status> {
         },
     };
     let limit = usize::try_from(request.limit).ok().filter(|l| *l > 0);
-    let spec = ReadSpec::new(kind, request.start_ms, request.end_ms);
+    let spec = ReadSpec { carries_after: request.carries_after, ..ReadSpec::new(kind, request.start_ms, request.end_ms) };
     let duplicates = request.duplicates.as_deref().map(Duplicates::decode).transpose();
     let duplicates = duplicates.map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
     let duplicates = Arc::new(duplicates.map(|series| (ShardId(request.shard), series)).into_iter().collect());

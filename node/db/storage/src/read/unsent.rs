@@ -23,7 +23,7 @@ const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(120);
 /// The replica or the cold store cannot be read now.
 pub async fn page(node: &StorageHandle, local: &Arc<LocalShard>, round: RoundId, from: Position) -> Result<Option<UnsentPage>, ReadError> {
     let plan =
-        move |local: &LocalShard, view: &ReadView| view.plan_unsent(round, from).map_err(|error| storage_error(&local.suspicion, &error));
+        move |local: &LocalShard, view: ReadView| view.plan_unsent(round, from).map_err(|error| storage_error(&local.suspicion, &error));
     let Some(plan) = ColdRead::default().compute(node, Arc::clone(local), plan).await? else { return Ok(None) };
     let (downloads, cancelled, deadline) = (Arc::new(Downloads::new(true)), Arc::default(), Instant::now() + DOWNLOAD_TIMEOUT);
     let request = Request { local, range: plan.range, downloads: &downloads, deadline, cancelled: &cancelled };
@@ -32,7 +32,7 @@ pub async fn page(node: &StorageHandle, local: &Arc<LocalShard>, round: RoundId,
         false => ColdRead::prepare(node, request, || Needs::AtMost(plan.ids.clone())).await?,
     };
     let _memory = node.admit_read(false).pinned(PAGE_BYTES as u64);
-    let read = move |local: &LocalShard, view: &ReadView| {
+    let read = move |local: &LocalShard, view: ReadView| {
         view.read_unsent(&plan, PAGE_BYTES).map_err(|error| storage_error(&local.suspicion, &error))
     };
     cold.compute(node, Arc::clone(local), read).await

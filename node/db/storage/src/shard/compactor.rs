@@ -110,7 +110,7 @@ async fn day_to_repair(local: &LocalShard) -> Option<Day> {
     let mut days: Vec<Day> = local.shard.damaged_days().into_iter().filter_map(|(day, has_samples)| has_samples.then_some(day)).collect();
     days.first()?;
     let shard = Arc::clone(&local.shard);
-    task::blocking(move || days.drain(..).find(|day| !shard.hides_undoable(*day))).await.ok()?
+    task::blocking(move || days.drain(..).find(|day| !shard.must_repair_wait(*day))).await.ok()?
 }
 
 /// Compares a day that is over with what other replicas hold, if that is due; tells whether it went well.

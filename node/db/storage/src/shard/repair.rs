@@ -5,7 +5,7 @@ use crate::read::fragment_service::{Found, KnownMap, ReadError, ReadKind, ReadSp
 use crate::read::scatter::read_from;
 use crate::{StorageHandle, admin};
 use base::task;
-use model::{Labels, StoreId, Timestamp};
+use model::{Labels, StoreId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tsdb::chunk::Samples;
 use tsdb::error::StoreError;
 use tsdb::record::{Record, Value};
-use tsdb::shard::{DayRepair, RepairSeries, drop_damaged_file};
+use tsdb::shard::{DayRepair, RepairPass, RepairSeries, drop_damaged_file};
 use tsdb::store::Day;
 
 /// Span of time that one request asks for: the other node holds its answer in memory.
@@ -121,17 +121,24 @@ pub async fn day(node: &Arc<StorageHandle>, local: &Arc<LocalShard>, day: Day) -
 async fn from_store(node: &Arc<StorageHandle>, local: &Arc<LocalShard>, day: Day, store: StoreId) -> Result<(), RepairError> {
     let shard = Arc::clone(&local.shard);
     let Some(repair) = task::blocking(move || shard.begin_repair(day)).await? else { return Ok(()) };
-    let mut piece = Piece::default();
-    let mut from_ms = day.first_ms();
-    while from_ms <= day.last_ms() {
-        let to_ms = (from_ms + WINDOW_MS - 1).min(day.last_ms());
-        piece.fetch(node, local, store, from_ms, to_ms).await?;
-        if piece.samples >= PIECE_SAMPLES {
-            std::mem::take(&mut piece).store(node, local, &repair).await?;
+    for pass in &repair.passes {
+        let mut piece = Piece::default();
+        let mut after_ms = pass.range.after_ms;
+        while after_ms < pass.range.to_ms {
+            let to_ms = (after_ms + WINDOW_MS).min(pass.range.to_ms);
+            let window = ReadSpec {
+                known_revision: u64::MAX,
+                matcher_sets: Vec::from_iter((!pass.matchers.is_empty()).then(|| pass.matchers.clone())),
+                carries_after: Some(pass.log_index),
+                ..ReadSpec::new(ReadKind::Samples { samples_max: u64::MAX }, after_ms, to_ms)
+            };
+            piece.fetch(node, local, store, &window).await?;
+            if piece.samples >= PIECE_SAMPLES || to_ms == pass.range.to_ms {
+                std::mem::take(&mut piece).store(node, local, &repair, pass).await?;
+            }
+            after_ms = to_ms;
         }
-        from_ms = to_ms + 1;
     }
-    piece.store(node, local, &repair).await?;
     fetch_newest(node, local, day, store).await?;
     let shard = Arc::clone(&local.shard);
     task::blocking(move || shard.finish_repair(&repair)).await??;
@@ -163,18 +170,9 @@ struct Piece {
 }
 
 impl Piece {
-    /// Adds what the replica of `store` holds from `from_ms` to `to_ms`, both included; windows come in the order of time.
-    async fn fetch(
-        &mut self,
-        node: &StorageHandle,
-        local: &LocalShard,
-        store: StoreId,
-        from_ms: Timestamp,
-        to_ms: Timestamp,
-    ) -> Result<(), ReadError> {
-        let every_sample = ReadKind::Samples { samples_max: u64::MAX };
-        let spec = ReadSpec { known_revision: u64::MAX, ..ReadSpec::new(every_sample, from_ms - 1, to_ms) };
-        let found = read_from(node, local.workspace.as_str(), local.id, store, &spec, Instant::now() + REQUEST).await?;
+    /// Adds what the replica of `store` holds of a window; windows come in the order of time.
+    async fn fetch(&mut self, node: &StorageHandle, local: &LocalShard, store: StoreId, window: &ReadSpec) -> Result<(), ReadError> {
+        let found = read_from(node, local.workspace.as_str(), local.id, store, window, Instant::now() + REQUEST).await?;
         let Found::Samples(found) = found else { return Ok(()) };
         for series in found {
             self.samples += series.len();
@@ -198,10 +196,10 @@ impl Piece {
     }
 
     /// Makes a part of it, once this replica has applied everything that it may hold.
-    async fn store(self, node: &StorageHandle, local: &LocalShard, repair: &DayRepair) -> Result<(), RepairError> {
+    async fn store(self, node: &StorageHandle, local: &LocalShard, repair: &DayRepair, pass: &RepairPass) -> Result<(), RepairError> {
         ready(node, local, KnownMap::ANY, Instant::now() + REQUEST).await?;
         let series = self.series.into_iter().map(|(labels, samples)| RepairSeries { labels, samples }).collect();
-        let (shard, repair) = (Arc::clone(&local.shard), repair.clone());
-        Ok(task::blocking(move || shard.add_repaired(&repair, series)).await??)
+        let (shard, repair, pass) = (Arc::clone(&local.shard), repair.clone(), pass.clone());
+        Ok(task::blocking(move || shard.add_repaired(&repair, &pass, series)).await??)
     }
 }

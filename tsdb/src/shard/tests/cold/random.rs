@@ -202,7 +202,8 @@ impl Story {
         match action {
             Action::CoolAll => due.for_each(|day| self.world.cool(day)),
             Action::Upload(index) => {
-                if let Some(day) = pick(index, due.chain(cold.days.keys().copied()).collect()) {
+                let replaceable = cold.days.keys().copied().filter(|day| self.world.leader().object_version(*day).is_some());
+                if let Some(day) = pick(index, due.chain(replaceable).collect()) {
                     self.queue.push_front(self.world.prepare_cooling(day));
                 }
             }

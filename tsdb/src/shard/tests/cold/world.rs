@@ -119,7 +119,7 @@ impl World {
         self.leader().day_versions().unwrap().into_iter().find(|(of, _)| *of == day).unwrap().1
     }
 
-    /// What a day has now, from the leader's disk or from its object. The latter includes what pending deletes hide.
+    /// What a day has now, from the leader's disk or from its object, including what pending deletes hide.
     fn read_day(&self, day: Day) -> Object {
         let mut object = Object::default();
         if let Some(cold) = self.leader().cold().days.get(&day) {
@@ -130,22 +130,20 @@ impl World {
                 object.add(day, sid, labels, &samples);
             }
         } else {
-            let read = self.leader().read_view().select(&[], range_of(day), |series| {
+            let read = self.leader().read_view().before_pending_deletes(0).select(&[], range_of(day), |series| {
                 object.add(day, series.sid, series.labels, &series.samples());
                 ControlFlow::Continue(())
             });
             read.unwrap();
         }
         let digest = object.series().fold(0u64, |sum, (_, labels, samples)| sum.wrapping_add(digest_of(labels, &samples)));
-        if !self.leader().has_pending_delete(day) {
-            assert_eq!(digest, self.replicas[ALL_LOCAL].shard.read_view().digest(range_of(day)).unwrap());
-        }
+        assert_eq!(digest, self.replicas[ALL_LOCAL].shard.read_view().before_pending_deletes(0).digest(range_of(day)).unwrap());
         object
     }
 
     /// Begins and writes an upload, and returns its object with the IDs of its series.
     pub(super) fn upload(&mut self, day: Day) -> (ColdObject, RoaringBitmap) {
-        let upload = Upload { day, version: self.version_of(day), stem: format!("cluster/{}", self.next_index()) };
+        let upload = Upload { day, version: self.leader().object_version(day).unwrap(), stem: format!("cluster/{}", self.next_index()) };
         self.apply_cold(&entry::cold_begin(self.now_ms(), &upload));
         assert_eq!(self.leader().cold().upload.as_ref(), Some(&upload));
         let content = self.read_day(day);
@@ -158,14 +156,14 @@ impl World {
     /// As [`World::upload`], and returns the entry that ends it.
     pub(super) fn prepare_cooling(&mut self, day: Day) -> Bytes {
         let (object, sids) = self.upload(day);
-        entry::day_cold(self.now_ms(), self.version_of(day), &object, &sids)
+        entry::day_cold(self.now_ms(), self.leader().object_version(day).unwrap(), &object, &sids)
     }
 
     /// Cools a day or replaces its object.
     pub(super) fn cool(&mut self, day: Day) {
         let payload = self.prepare_cooling(day);
         self.apply_cold(&payload);
-        assert_eq!(self.leader().cold().days[&day].log_index, self.version_of(day).index);
+        assert_eq!(self.leader().cold().days[&day].log_index, self.leader().object_version(day).unwrap().index);
     }
 
     /// The entries that thaw a day: one for each series, and the last.

@@ -100,6 +100,8 @@ pub struct ReadSpec {
     pub stale_reads: Option<Arc<StaleReads>>,
     /// Whether the replica answers with what it has applied, for a [stale read](crate::read::stale).
     pub skips_barrier: bool,
+    /// For a repair, the argument of [`tsdb::ReadView::before_pending_deletes`].
+    pub carries_after: Option<u64>,
 }
 
 impl ReadSpec {
@@ -124,6 +126,7 @@ impl ReadSpec {
             memory: None,
             stale_reads: None,
             skips_barrier: false,
+            carries_after: None,
         }
     }
 
