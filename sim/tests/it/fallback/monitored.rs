@@ -173,7 +173,7 @@ impl<'c> Monitored<'c> {
                 let Content::Http(http) = &message.content else { panic!("the only integration is a webhook") };
                 let body: Value = serde_json::from_str(http.requests[0].body.expose()).unwrap();
                 for alert in body.as_array().or(body["alerts"].as_array()).unwrap() {
-                    senders_alone.lock().extend(alert["annotations"]["flotilla_minority"].as_str().map(str::to_owned));
+                    senders_alone.lock().extend(alert["annotations"]["sent_by_minority"].as_str().map(str::to_owned));
                 }
                 match body.as_array() {
                     Some(alerts) => alerts.iter().for_each(|alert| external.lock().post(alert, time.latest())),

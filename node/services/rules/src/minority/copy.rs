@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
 
 /// The name of the annotation that the alerts of a copy are sent with.
-const ANNOTATION: &str = "flotilla_minority";
+const ANNOTATION: &str = "sent_by_minority";
 /// How long a frozen alert is repeated. The rest of the cluster may have resolved it.
 const REPEATED_MS_MAX: i64 = 3_600_000;
 
