@@ -122,7 +122,7 @@ def run(args: argparse.Namespace, folder: Path, stack: ExitStack) -> World:
     disk.mkdir()
     if free_mib is not None:
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2g", "none", disk], check=True)
-        stack.callback(subprocess.run, ["umount", "--lazy", disk], check=False)
+        stack.callback(subprocess.call, ["umount", "--lazy", str(disk)])
     webs, rpcs = ([free_address() for _ in range(count)] for _ in range(2))
     flags = [f"--prometheus-config={config}", f"--cluster.initial-shards={count}", "--storage.min-free=1GiB"]
     commands = [serve_command(args.flotilla, disk / str(n), webs[n], rpcs[n], rpcs) + flags for n in range(count)]

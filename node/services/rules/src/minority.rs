@@ -16,6 +16,7 @@ mod isolation;
 
 pub(crate) use copy::StateCopy;
 
+use crate::evaluator::{FALLBACK_AFTER_MS, Failures};
 use crate::group::{self, Leader, WorkspaceState};
 use crate::{ImportedHistory, RulesHandle};
 use db_client::Unwritable;
@@ -28,6 +29,7 @@ use model::time::millis;
 use model::{ReplicaId, ShardId, StoreId, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -47,6 +49,7 @@ struct WatchedGroup {
     current: Option<ReplicaId>,
     /// Since when the group has not had a working leader.
     stalled_since_ms: Option<Timestamp>,
+    failures: Failures,
 }
 
 /// Returns a note for the status while this node acts for control groups.
@@ -79,18 +82,23 @@ pub fn run(node: Arc<RulesHandle>, replicas: Arc<dyn LocalReplicas<WorkspaceStat
             let mut before = std::mem::take(&mut groups);
             before.retain(|_, _| !has_stood_still);
             for id in control_groups.filter(has_replica).chain(copies.iter().map(|leader| leader.group())) {
-                groups
-                    .entry(id)
-                    .or_insert_with(|| before.remove(&id).unwrap_or(WatchedGroup { id, current: None, stalled_since_ms: None }));
+                let unknown = WatchedGroup { id, current: None, stalled_since_ms: None, failures: Failures::default() };
+                groups.entry(id).or_insert_with(|| before.remove(&id).unwrap_or(unknown));
             }
             let causes = node.peers.unwritable_shards(&meta);
             let cause_of = |group: ShardId| causes.get(&group.0).copied().filter(|cause| *cause != Unwritable::NoLeader);
             join_all(groups.values_mut().map(|group| group.observe(&node, &*replicas, cause_of(group.id)))).await;
             for (leader, copy) in copies.iter().filter_map(|leader| Some((leader, leader.copy()?))) {
-                copy.set_silent(groups.get(&leader.group()).is_none_or(|group| group.stalled_since_ms.is_none()));
+                let is_stalled = groups.get(&leader.group()).is_some_and(|group| group.stalled_since_ms.is_some());
+                // The next copy is made from the replica, which has what was handed over, and what the group has added since.
+                if is_stalled && copy.is_handed_over.load(Ordering::Relaxed) {
+                    leader.ended().cancel();
+                } else {
+                    copy.set_silent(!is_stalled);
+                }
             }
             let mut made = Vec::new();
-            for group in groups.values().filter(|_| may_act) {
+            for group in groups.values_mut().filter(|_| may_act) {
                 let Some(cause) = cause_of(group.id) else { continue };
                 made.extend(Box::pin(group.make_copies(&node, &*replicas, &meta, cause)).await);
             }
@@ -139,7 +147,7 @@ impl WatchedGroup {
 
     /// Registers a copy for each workspace with rules that has none, if that is due and no other node acts for the group.
     async fn make_copies(
-        &self,
+        &mut self,
         node: &Arc<RulesHandle>,
         replicas: &dyn LocalReplicas<WorkspaceState>,
         meta: &MetaState,
@@ -147,10 +155,11 @@ impl WatchedGroup {
     ) -> Vec<Arc<Leader>> {
         let (own, now_ms, mut others) = (node.local.store_id(), node.metadata.time().latest(), reachable_holders(node, self.id));
         others.retain(|store| *store != own);
-        let wait_ms = crate::evaluator::FALLBACK_AFTER_MS + TURN_MS * others.iter().filter(|store| **store < own).count() as i64;
-        let Some(start_ms) = self.stalled_since_ms.filter(|start_ms| self.current.is_some() && now_ms - start_ms >= wait_ms) else {
+        let Some(start_ms) = self.stalled_since_ms else { return Vec::new() };
+        let due_ms = (self.failures.note(start_ms, now_ms) + FALLBACK_AFTER_MS).max(start_ms + millis(MISSING_AFTER));
+        if self.current.is_none() || now_ms < due_ms + TURN_MS * others.iter().filter(|store| **store < own).count() as i64 {
             return Vec::new();
-        };
+        }
         let has_rules = |workspace: &&WorkspaceRecord| workspace.control_group == Some(self.id.0) && !workspace.service.rules.is_empty();
         let mut lacking: Vec<&WorkspaceRecord> = meta.workspaces.values().filter(has_rules).collect();
         lacking.retain(|workspace| node.copies.get(&workspace.id).is_none());
@@ -183,10 +192,6 @@ async fn attend(node: Arc<RulesHandle>, leader: Arc<Leader>) {
         Box::pin(report.update(&node, &leader, copy)).await;
         if copy.is_silent() && Box::pin(progress.advance(&node, &leader, copy)).await {
             tracing::info!(workspace = leader.workspace(), "the control group has taken over the alerts from this node");
-            break;
-        }
-        // The replica has what was handed over, and what the group has added since.
-        if !copy.is_silent() && progress.has_begun() {
             break;
         }
         tokio::time::sleep_until(base::ticks::next(ROUND)).await;

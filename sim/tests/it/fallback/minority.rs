@@ -58,10 +58,24 @@ async fn revive(dead: [Node<'_>; 2]) {
     Monitored::beat(dead[0], 52).await;
 }
 
+/// Runs a dead node for a few seconds at a time, with pauses that are too short for a fallback.
+async fn keep_crashing(node: Node<'_>, end_ms: i64) {
+    let (cluster, mut random) = (node.cluster, node.cluster.random("crashes"));
+    while cluster.now_ms() + 45_000 < end_ms {
+        cluster.sleep(Duration::from_secs(random.within(15..=35))).await;
+        node.start();
+        cluster.sleep(Duration::from_millis(random.within(1000..=8000))).await;
+        node.kill();
+    }
+    sleep_until(cluster, end_ms).await;
+}
+
 /// Checks both Alertmanagers against a Prometheus that sees all troubles. Each may page `copies` times.
 ///
 /// A page from before `start_ms` need not be resolved before `end_ms`. An external Alertmanager cannot page for it again until it expires.
-fn check(monitored: &Monitored<'_>, outage: &Range<i64>, copies: usize) {
+/// Returns what they have sent about the pushed series.
+fn check_scraped(monitored: &Monitored<'_>, outage: &Range<i64>, copies: usize) -> Vec<Notifications> {
+    let mut rest = Vec::new();
     for (is_external, mut notifications) in [false, true].into_iter().zip(monitored.sent()) {
         for (target, (kind, times)) in &*monitored.troubles.lock() {
             let (alert, page_ms, resolve_ms) = TROUBLES[*kind];
@@ -85,9 +99,15 @@ fn check(monitored: &Monitored<'_>, outage: &Range<i64>, copies: usize) {
             assert_eq!(sent.iter().filter(|(_, is_page)| *is_page).count(), explained, "a false page; {context}");
             assert!(sent.last().is_some_and(|(_, is_page)| !is_page), "left open; {context}");
         }
-        assert_eq!(pages(&notifications, "Beating", ""), [true], "a frozen alert neither resolves nor pages again");
-        notifications.remove(&key("Beating", ""));
-        assert_eq!(notifications, Notifications::new());
+        assert!(notifications.keys().all(|(alert, _)| ["Beating", "Silent"].contains(&alert.as_str())), "{notifications:?}");
+        rest.push(notifications);
+    }
+    rest
+}
+
+fn check(monitored: &Monitored<'_>, outage: &Range<i64>, copies: usize) {
+    for pushed in check_scraped(monitored, outage, copies) {
+        assert_eq!([pages(&pushed, "Beating", ""), pages(&pushed, "Silent", "")], [vec![true], vec![]], "frozen alerts keep their state");
     }
 }
 
@@ -109,6 +129,34 @@ fn generated_troubles_page_once_while_two_of_three_nodes_are_dead() {
         );
         let query = format!("min(min_over_time(up[{}ms]))", OUTAGE_MS - 2 * INTERVAL_MS);
         assert_eq!(value(survivor, "default", &query, start_ms + OUTAGE_MS).await, 1.0, "a minority stores no failed scrape");
+    });
+}
+
+#[test]
+fn generated_troubles_page_in_time_while_one_node_is_dead_and_another_keeps_crashing() {
+    scenario::run(async |cluster| {
+        let (monitored, [_, first, second]) = start_three(cluster).await;
+        let start_ms = plan(&monitored, |start_ms| generate_troubles(cluster, start_ms)).await;
+        [first, second].iter().for_each(|node| node.kill());
+        keep_crashing(first, start_ms + OUTAGE_MS).await;
+        revive([first, second]).await;
+        // The group takes the alerts over in each pause, and is then the only one to resolve them.
+        check_scraped(&monitored, &(start_ms + OUTAGE_MS..start_ms + OUTAGE_MS), 1);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn generated_troubles_page_in_time_while_a_shard_has_a_majority_only_for_moments() {
+    scenario::run(async |cluster| {
+        let monitored = Monitored::start::<5>(cluster, 5).await;
+        let dead = fatal_pair(&monitored.nodes, "default", &["(meta)", "(control)"]).await;
+        let start_ms = plan(&monitored, |start_ms| generate_troubles(cluster, start_ms)).await;
+        dead.iter().for_each(|node| node.kill());
+        keep_crashing(dead[0], start_ms + OUTAGE_MS).await;
+        revive(dead).await;
+        // The sender has missed the moments in which writes worked, so its series counts as ended.
+        check_scraped(&monitored, &(start_ms..start_ms + OUTAGE_MS), 1);
     });
 }
 

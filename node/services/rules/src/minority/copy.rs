@@ -56,6 +56,8 @@ pub(crate) struct StateCopy {
     inherited: HashSet<(u64, Option<Timestamp>)>,
     notice: String,
     is_silent: AtomicBool,
+    /// Whether a leader has taken the first round of the handover.
+    pub(super) is_handed_over: AtomicBool,
     pub(super) isolation: Mutex<Isolation>,
 }
 
@@ -84,6 +86,7 @@ impl StateCopy {
                 "Flotilla node {name} sent this on its own, because {reason}. New silences do not apply. A restart of that node ends these alerts."
             ),
             is_silent: AtomicBool::new(false),
+            is_handed_over: AtomicBool::new(false),
             isolation: Mutex::default(),
         }
     }

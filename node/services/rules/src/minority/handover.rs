@@ -15,6 +15,7 @@ use model::{StoreId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
@@ -47,13 +48,9 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn has_begun(&self) -> bool {
-        self.taken_ms.is_some()
-    }
-
     /// Sends a round, and returns whether the copy is no longer needed.
     pub(super) async fn advance(&mut self, node: &Arc<RulesHandle>, leader: &Leader, copy: &StateCopy) -> bool {
-        let (now_ms, is_first) = (node.metadata.time().latest(), !self.has_begun());
+        let (now_ms, is_first) = (node.metadata.time().latest(), self.taken_ms.is_none());
         let identity = |rule: u64, alert: &Alert| (rule, alert.key(), alert.lifecycle.fired_at_ms);
         let is_new = |rule: u64, alert: &Alert| alert.state() == AlertState::Firing && !self.fired.contains(&identity(rule, alert));
         let rules = leader.read(|state| adoption::export(&state.evaluator, |rule, alert| is_first || is_new(rule, alert)));
@@ -63,6 +60,7 @@ impl Progress {
             Ok(true) => return true,
             Ok(false) => {
                 self.taken_ms = Some(now_ms);
+                copy.is_handed_over.store(true, Ordering::Relaxed);
                 self.fired.extend(fired);
             }
             Err(error) => tracing::debug!(workspace = leader.workspace(), %error, "cannot hand over the alerts of this node"),

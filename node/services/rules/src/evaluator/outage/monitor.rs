@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use model::{Timestamp, WorkspaceId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 const ROUND_MS: i64 = 1000;
@@ -16,6 +17,18 @@ const OUTAGE_MS_MIN: i64 = 4000;
 
 /// Rule groups fall back after their workspace has lacked disk space or a majority for this long.
 pub(crate) const FALLBACK_AFTER_MS: i64 = 45_000;
+
+/// Times the wait for a fallback. A shorter pause than that wait, as in a crash loop, does not restart it: rules cannot catch up in it.
+#[derive(Debug, Default)]
+pub(crate) struct Failures(Option<Range<Timestamp>>);
+
+impl Failures {
+    /// Notes a failure that has lasted from `start_ms` to `now_ms`, and returns when the wait began.
+    pub(crate) fn note(&mut self, start_ms: Timestamp, now_ms: Timestamp) -> Timestamp {
+        let earlier = self.0.take().filter(|earlier| earlier.start <= now_ms && start_ms - earlier.end < FALLBACK_AFTER_MS);
+        self.0.insert(earlier.map_or(start_ms, |earlier| earlier.start)..now_ms).start
+    }
+}
 
 /// An outage that has lasted for so long that rule groups fall back.
 #[derive(Clone, Copy, Debug)]
@@ -41,6 +54,7 @@ struct WriteHistory {
     ended: Vec<Outage>,
     /// Since when the current outage is known to be for lack of disk space or of a majority.
     stoppage: Option<Stoppage>,
+    failures: Failures,
 }
 
 impl WriteHistory {
@@ -69,12 +83,14 @@ impl WriteHistories {
         let unwritable = node.peers.unwritable_shards(&meta);
         self.workspaces.retain(|id, _| meta.workspaces.contains_key(id));
         for workspace in meta.workspaces.values() {
-            let unobserved = WriteHistory { writable_ms: workspace.created_ms, ended: Vec::new(), stoppage: None };
+            let unobserved =
+                WriteHistory { writable_ms: workspace.created_ms, ended: Vec::new(), stoppage: None, failures: Failures::default() };
             let history = self.workspaces.entry(workspace.id.clone()).or_insert(unobserved);
             let generation = workspace.generations.iter().rfind(|generation| generation.from_ms <= now_ms);
             let causes = || generation.iter().flat_map(|generation| &generation.shards).filter_map(|shard| unwritable.get(shard).copied());
             if let Some(cause) = causes().find(|cause| *cause != Unwritable::NoLeader) {
-                history.stoppage.get_or_insert(Stoppage { start_ms: now_ms, cause }).cause = cause;
+                let start_ms = history.failures.note(history.stoppage.map_or(now_ms, |stoppage| stoppage.start_ms), now_ms);
+                history.stoppage = Some(Stoppage { start_ms, cause });
             } else if causes().next().is_none() {
                 history.note_writable(now_ms);
             }
