@@ -1,4 +1,4 @@
-//! One bad object of the cold store affects only itself.
+//! What the cold tier reports of its objects. A bad one affects only itself.
 
 use crate::support::{NO_USAGE_TRACKING, TIMEOUT, call, data, status, value, wait_level, write_and_count};
 use meta::retention::DAY_MS;
@@ -28,11 +28,16 @@ pub(crate) fn segments(cluster: &Cluster) -> Vec<String> {
     cluster.objects().into_iter().filter(|name| name.ends_with(".0")).collect()
 }
 
-/// Returns the days that a verification finds damaged. It must read all objects.
-async fn damaged_days(node: Node<'_>) -> Vec<Value> {
+/// Returns the report of a new verification.
+pub(crate) async fn verify(node: Node<'_>) -> Value {
     let path = format!("/cluster/cold/verify?startedMs={}", node.cluster.now_ms());
     let ask = async || Some(call(node, "POST", &path, "").await.json()["data"].take()).filter(|report| report["isDone"] == true);
-    let report = node.cluster.eventually("the verification ends", TIMEOUT, ask).await;
+    node.cluster.eventually("the verification ends", TIMEOUT, ask).await
+}
+
+/// Returns the days that a verification finds damaged. It must read all objects.
+async fn damaged_days(node: Node<'_>) -> Vec<Value> {
+    let report = verify(node).await;
     assert_eq!(report["verifiedObjects"], 3, "{report}");
     report["damaged"].as_array().unwrap().iter().map(|damaged| damaged["day"].clone()).collect()
 }
@@ -64,5 +69,22 @@ fn i32_an_archived_or_a_hanging_object_fails_only_the_reads_of_its_day_and_is_re
             wait_problem(false).await;
         }
         assert_eq!(value(node, "default", "old", bad_ms).await, 1.0);
+    });
+}
+
+#[test]
+fn c14_only_a_pending_or_final_delete_makes_an_object_count_as_holding_deleted_samples() {
+    scenario::run(async |cluster| {
+        let (node, _) = cooled(cluster).await;
+        let count = async || data(node, "/cluster/cold").await["workspaces"][0]["objectsWithDeletes"].take();
+        for (name, method) in [("old", "POST"), ("absent", "POST"), ("absent", "DELETE"), ("old", "DELETE")] {
+            call(node, "POST", &format!("/api/v1/admin/tsdb/delete_series?match[]={name}"), "").await.assert_status(204);
+            assert!(name == "absent" || count().await == 3);
+            let path = data(node, "/workspaces/default/undo").await["removals"][0]["path"].take();
+            call(node, method, &format!("/workspaces/default/{}", path.as_str().unwrap()), "").await.assert_status(200);
+            cluster
+                .eventually(&format!("none counts after {method} of {name}"), TIMEOUT, async || (count().await == 0).then_some(()))
+                .await;
+        }
     });
 }

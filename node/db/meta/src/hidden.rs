@@ -62,11 +62,16 @@ impl HiddenWorkspace {
         format!("`flotilla ctl undo --workspace {} {} --purge`", self.record.id, self.removal)
     }
 
+    /// Says until when it stays, and how to end that sooner.
+    #[must_use]
+    pub fn until_and_remedy(&self) -> String {
+        format!("until {}; undo the deletion, or purge it with {}", model::time::format_time(self.until_ms), self.purge_command())
+    }
+
     /// Says why a store that it [needs](MetaState::hidden_needing) cannot leave, in words that follow "because".
     #[must_use]
     pub fn why_store_is_needed(&self) -> String {
-        let (id, until) = (&self.record.id, model::time::format_time(self.until_ms));
-        format!("the deleted workspace {id} needs its replicas until {until}; undo the deletion, or purge it with {}", self.purge_command())
+        format!("the deleted workspace {} needs its replicas {}", self.record.id, self.until_and_remedy())
     }
 
     /// Returns the replicas of all its shards.
@@ -90,6 +95,11 @@ impl MetaState {
     /// Returns all workspaces whose keys and definitions must be kept: those that exist, and the hidden ones.
     pub fn stored_workspaces(&self) -> impl Iterator<Item = &WorkspaceRecord> {
         self.workspaces.values().chain(self.hidden.values().map(|hidden| &hidden.record))
+    }
+
+    /// Returns the hidden workspaces that may have cold days. Only their closed replicas know, so nothing can count or read these days.
+    pub fn hidden_in_cold_store(&self) -> impl Iterator<Item = &HiddenWorkspace> {
+        self.hidden.values().filter(|hidden| hidden.has_samples && self.cold.is_some())
     }
 
     /// Returns why a hidden workspace is to be purged at `safe_ms`, if it is.

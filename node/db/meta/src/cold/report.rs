@@ -59,7 +59,7 @@ pub struct WorkspaceStatus {
     pub cold_bytes: u64,
     /// Their samples.
     pub cold_samples: u64,
-    /// Objects that may still hold deleted samples.
+    /// Objects that are older than a pending or final delete of their day.
     pub objects_with_deletes: u64,
     /// Objects that are not encrypted with the newest data key.
     pub objects_with_old_key: u64,
@@ -110,7 +110,8 @@ pub struct Verification {
     /// Whether the cluster was recovered from the loss of nodes, so that orphans may be the only copies of days that it lacks.
     #[serde(default)]
     pub is_recovered: bool,
-    /// Why shards make no progress, such as a store that is down. The verification continues when the cause is gone.
+    /// Why shards make no progress, such as a store that is down. The verification continues when the cause is gone. Once it is done,
+    /// they also name the deleted workspaces whose objects it could not read.
     pub errors: Vec<String>,
     /// Shards whose leader did not answer.
     pub unanswered_shards: Vec<u64>,

@@ -8,9 +8,10 @@ use super::{ColdError, after_ms, health, owner, store};
 use crate::StorageHandle;
 use cluster::meta_client::newest;
 use futures::future::BoxFuture;
+use meta::MetaState;
 use meta::clock::is_ahead;
 use meta::cold::ColdCommand;
-use model::Timestamp;
+use model::{ShardId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,8 +44,13 @@ pub fn status(node: &Arc<StorageHandle>) -> BoxFuture<'_, ColdStatus> {
         let unchecked = shards.iter().find(|(_, report)| report.is_unchecked).map(|(shard, _)| health::unchecked_text(*shard));
         let unchecked = unchecked.filter(|text| !problems.iter().any(|problem| problem.ends_with(text)));
         problems.extend(unchecked);
+        let is_configured = node.cluster().config().cold.store.location.is_some();
+        // A status without cold days tells the operator that the store can go.
+        if !is_configured || meta.workspaces.values().all(|workspace| after_ms(&meta, workspace).is_none()) {
+            problems.extend(of_hidden(&meta, "need the store and cannot be counted"));
+        }
         ColdStatus {
-            is_configured: node.cluster().config().cold.store.location.is_some(),
+            is_configured,
             is_read_only: health::is_read_only(node),
             may_be_copy: health::is_read_only(node) || health::check_owner(node).is_err(),
             store_id: meta.cold.as_ref().map(|cold| cold.store_id.clone()),
@@ -54,6 +60,13 @@ pub fn status(node: &Arc<StorageHandle>) -> BoxFuture<'_, ColdStatus> {
             problems,
             workspaces: workspaces.collect(),
         }
+    })
+}
+
+/// Says of each hidden workspace that its cold days, if any, are left out. `omission` says how.
+fn of_hidden<'a>(meta: &'a MetaState, omission: &'a str) -> impl Iterator<Item = String> + 'a {
+    meta.hidden_in_cold_store().take(ERRORS_MAX).map(move |hidden| {
+        format!("the deleted workspace {} may have cold days, which {omission} {}", hidden.record.id, hidden.until_and_remedy())
     })
 }
 
@@ -116,7 +129,10 @@ pub fn verify<'a>(
         if verification.is_done && workspace.is_none() {
             let store_id = store::store_id(node)?;
             let (folders, meta) = (store.within(&store_id).folders().await?, newest(node.cluster()).await?);
-            let is_known = |shard: u64| meta.shards.contains_key(&shard) || meta.cold.iter().any(|cold| cold.retired.contains_key(&shard));
+            let is_retired = |shard: u64| meta.cold.iter().any(|cold| cold.retired.contains_key(&shard));
+            let is_known =
+                |shard: u64| meta.shards.contains_key(&shard) || meta.hidden_shard(ShardId(shard)).is_some() || is_retired(shard);
+            verification.errors.extend(of_hidden(&meta, "cannot be verified"));
             for folder in folders.into_iter().filter(|folder| !folder.parse().is_ok_and(is_known)) {
                 verification.orphan_count += 1;
                 verification.orphans.push(format!("{store_id}/{folder}/"));

@@ -132,8 +132,7 @@ async fn adopt(node: &Arc<StorageHandle>, replaces: Option<String>, new_id: &mut
 
 /// Whether no node finds the store ID, and no shard has a cold day or an upload. Only then may the cluster start over in another store.
 async fn is_unused(node: &Arc<StorageHandle>) -> bool {
-    // The shards of a hidden workspace cannot be asked.
-    let hides_samples = node.cluster().meta().get().hidden.values().any(|hidden| hidden.has_samples);
+    let hides_samples = node.cluster().meta().get().hidden_in_cold_store().next().is_some();
     if hides_samples || node.shards().all().iter().any(|local| !local.shard.cold().days.is_empty()) {
         return false;
     }

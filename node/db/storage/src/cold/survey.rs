@@ -138,7 +138,7 @@ fn report(node: &StorageHandle, local: &LocalShard, verify_from_ms: Option<Times
     // A restore waits for these days, so they include those that only have to settle, and none that cannot cool.
     let settled_ms = node.cluster().time().latest().saturating_add(health::millis(node.cluster().config().cold.settle + TIMEOUT));
     let waiting = ages.zip(workspace).map(|(ages, workspace)| ages.days_to_cool(local, workspace, settled_ms));
-    let outdated = versions.iter().filter(|(day, version)| cold.days.get(day).is_some_and(|held| held.log_index < version.index));
+    let outdated = cold.days.values().filter(|held| local.shard.cold_deletes(held).is_some_and(|deletes| !deletes.is_empty()));
     let mut report = ShardReport {
         shard: local.id.0,
         term: local.group.status().term,
