@@ -285,18 +285,45 @@ fn c14_cold_days_return_with_an_undo_and_leave_when_the_window_ends() {
 
         let path = delete(node).await;
         assert_eq!(deletions(node).await[0]["description"], "deletion of workspace team");
-        cluster.sleep(Duration::from_secs(80)).await;
+        let report = crate::cold::verify(node).await;
+        assert_eq!(report["orphans"], json!([]));
+        assert!(report["errors"][0].as_str().unwrap().starts_with("the deleted workspace team may have cold days"), "{report}");
+        let problems = async || data(node, "/cluster/cold").await["problems"].to_string();
+        assert!(!problems().await.contains("deleted workspace"), "days still cool, so nobody takes the store for unused");
+        for workspace in list(node, "/cluster/workspaces").await {
+            let path = format!("/workspaces/{}/configuration", workspace["id"].as_str().unwrap());
+            call(node, "PATCH", &path, r#"{"coldAfterDays": 0}"#).await.assert_status(202);
+        }
+        assert!(problems().await.contains("the deleted workspace team may have cold days"));
+        cluster.sleep(Duration::from_secs(70)).await;
         node.restart().await;
         call(node, "POST", &path, "").await.assert_status(200);
         assert_eq!(contents(node).await.0, 7.0);
         cluster.eventually("the day is still cold", TIMEOUT, has_cooled).await;
+        let report = crate::cold::verify(node).await;
+        assert_eq!((&report["verifiedObjects"], &report["errors"]), (&json!(1), &json!([])));
 
         let path = delete(node).await;
         cluster.sleep(Duration::from_secs(95)).await;
         assert_eq!((deletions(node).await.len(), crate::cold::segments(cluster).len()), (1, 1));
         wait_closed(cluster, 0).await;
         call(node, "POST", &path, "").await.assert_status(404);
+        let missing = node.get(&format!("{TEAM}/undo")).await.assert_status(404).text.clone();
+        assert!(missing.contains("backup restore --workspace ID"), "{missing}");
         cluster.eventually("the object is removed", TIMEOUT, async || crate::cold::segments(cluster).is_empty().then_some(())).await;
+    });
+}
+
+#[test]
+fn a_repeated_creation_says_that_its_workspace_was_deleted() {
+    scenario::run(async |cluster| {
+        let [node] = cluster.start(&[NO_USAGE_TRACKING]).await;
+        wait_level(&[node]).await;
+        let create = async |alias: &str| call(node, "POST", "/workspaces", &json!({"alias": alias, "clientToken": "t"}).to_string()).await;
+        let id = create("a").await.assert_status(202).json()["workspaceId"].take();
+        call(node, "DELETE", &format!("/workspaces/{}", id.as_str().unwrap()), "").await.assert_status(202);
+        assert!(create("a").await.assert_status(409).text.contains("has been deleted; use a new token"));
+        assert!(create("b").await.assert_status(409).text.contains("was used for another request"));
     });
 }
 

@@ -103,11 +103,14 @@ async fn task(node: &ApiHandle, endpoint: BackupEndpoint, id: &str, params: &Par
         };
     }
     let (store, meta) = (store::open(node.cluster()).await?, node.cluster().meta().get());
-    let catalog = &meta.backup.catalog;
+    let (catalog, named) = (&meta.backup.catalog, (id != NEWEST).then_some(id));
+    if endpoint == BackupEndpoint::Verify {
+        store::check_not_empty(node.cluster(), &store, named).await?;
+    }
     match endpoint {
         BackupEndpoint::Restore => {
-            let request =
-                Request { restore: restore_api::parameters(node, workspace, params)?, backup: (id != NEWEST).then(|| id.to_owned()) };
+            let request = Request { restore: restore_api::parameters(node, workspace, params)?, backup: named.map(str::to_owned) };
+            store::check_not_empty(node.cluster(), &store, named).await?;
             Ok(Task::Restore(restore::resolve(node.storage(), &store, request).await?))
         }
         BackupEndpoint::Verify if id == NEWEST => {
@@ -175,6 +178,13 @@ async fn change_job(node: &ApiHandle, endpoint: BackupEndpoint, params: &Params)
         _ => (failed, BackupCommand::Resume { skips_damaged: params.flag("skipDamaged")? }, "failed restore"),
     };
     let job = job.ok_or_else(|| BackupError::NotFound { what: what.to_owned() })?;
+    let progress = &job.progress;
+    if endpoint == BackupEndpoint::Resume && progress.is_at_end() && progress.left_out.is_empty() && !progress.damaged.is_empty() {
+        return Err(ApiError::bad_data(
+            "the restore has nothing left to read, and does not return to the objects that it has skipped; end it with `flotilla ctl \
+             backup cancel`, and start a new one with `flotilla ctl backup restore --workspace ID --as ALIAS`",
+        ));
+    }
     jobs::change(node.cluster(), &job.id, command).await?;
     Ok(job.id.clone())
 }

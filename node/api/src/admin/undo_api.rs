@@ -20,6 +20,9 @@ use model::time::{format_duration, format_time};
 use serde_json::json;
 use storage::{admin, removals};
 
+const MISSING_ADVICE: &str = "give its ID and not its alias; `flotilla ctl status` names the deleted workspaces that can be brought back, \
+                              and any other needs `flotilla ctl backup restore --workspace ID`";
+
 /// Returns the workspace with all changes that were acknowledged before the call.
 pub(super) async fn newest_workspace(node: &ApiHandle, id: &str) -> Result<WorkspaceRecord, ApiError> {
     let meta = newest(node.cluster()).await.map_err(unavailable)?;
@@ -33,7 +36,9 @@ pub(super) fn hidden_warning(count: usize) -> Option<String> {
 
 /// Lists the removals that the caller may see, newest first.
 pub(crate) async fn list(node: &ApiHandle, id: &str, granted: &Granted) -> Result<Response, ApiError> {
-    let workspace = newest_workspace(node, id).await?;
+    let meta = newest(node.cluster()).await.map_err(unavailable)?;
+    let missing = || ApiError::new(ErrorType::NotFound, format!("there is no workspace {id}; {MISSING_ADVICE}"));
+    let workspace = meta.workspaces.get(id).ok_or_else(missing)?;
     let is_visible = |removal: &&Removal| {
         let (endpoint, action) = match removal.removed {
             Removed::Series { .. } => (Endpoint::Prometheus(PrometheusEndpoint::DeleteSeries), Action::DeleteSeries),

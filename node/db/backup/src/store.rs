@@ -2,7 +2,7 @@
 
 use crate::error::{BackupError, Result};
 use crate::metrics;
-use base::config::Config;
+use base::config::{BackupLocation, Config};
 use base::task;
 use cluster::ClusterHandle;
 use meta::backup::Task;
@@ -26,6 +26,19 @@ pub(crate) async fn open_for_job(node: &ClusterHandle, task: &Task) -> Result<St
     let store = open_with(node.config(), node.config().backup.store.timeout).await?;
     // These have found their backup, which may be that of another cluster.
     Ok(store.in_use(has_backups(node) || matches!(task, Task::Verify { .. } | Task::Restore(_))))
+}
+
+/// Checks the store before a cluster without backups looks for `backup`, or for the newest. It cannot know whether the store was in use.
+///
+/// # Errors
+/// The store is an empty directory.
+pub async fn check_not_empty(node: &ClusterHandle, store: &Store, backup: Option<&str>) -> Result<()> {
+    let may_be_away = matches!(node.config().backup.store.location, Some(BackupLocation::Folder(_))) && !has_backups(node);
+    if may_be_away && store.folders().await.is_ok_and(|folders| folders.iter().all(|name| name == "lost+found")) {
+        let name = backup.map(|id| format!(" {id}")).unwrap_or_default();
+        return Err(BackupError::NotFound { what: format!("backup{name}: the store is empty; if it is a mount point, mount its volume") });
+    }
+    Ok(())
 }
 
 fn has_backups(node: &ClusterHandle) -> bool {

@@ -124,11 +124,7 @@ impl BackupState {
     /// Whether a restore that is running or can be resumed has objects of the workspace left to read.
     #[must_use]
     pub fn is_restoring(&self, workspace: &str) -> bool {
-        let has_work = |progress: &Progress| {
-            progress.cursor.is_none()
-                || progress.bytes < progress.total_bytes
-                || progress.left_out.iter().any(|one| one.workspace == workspace)
-        };
+        let has_work = |progress: &Progress| !progress.is_at_end() || progress.left_out.iter().any(|one| one.workspace == workspace);
         let mut unfinished = self.jobs.iter().filter(|job| matches!(job.state, JobState::Running | JobState::Failed));
         unfinished.any(|job| job.workspaces.contains(workspace) && has_work(&job.progress))
     }
@@ -250,6 +246,14 @@ pub struct Progress {
     pub left_out: Vec<LeftOut>,
     /// Where a restore continues. `None` until its workspaces and identities are in place.
     pub cursor: Option<Cursor>,
+}
+
+impl Progress {
+    /// Whether a restore has passed its last object. It may have left out workspaces.
+    #[must_use]
+    pub const fn is_at_end(&self) -> bool {
+        self.cursor.is_some() && self.bytes >= self.total_bytes
+    }
 }
 
 /// A position in the order in which a restore reads objects.

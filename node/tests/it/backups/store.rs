@@ -124,10 +124,33 @@ async fn skipping_damage_fails_if_it_leaves_no_sample() {
     assert!(count(&operator.contents(&copy).await) > 0, "the oldest day is left");
 
     remove(0);
-    for command in [restore, "resume --skip-damaged"] {
-        let failure = operator.failure(command);
-        assert!(failure.contains("damage has left no sample of workspace"), "{failure}");
+    operator.failure("restore --workspace default --as copy");
+    let failure = operator.failure("resume --skip-damaged");
+    assert!(failure.contains("damage has left no sample of workspace"), "{failure}");
+    assert!(operator.failure("resume").contains("end it with `flotilla ctl backup cancel`"));
+    operator.ctl("backup cancel").unwrap();
+    let failure = operator.failure(restore);
+    assert!(failure.contains("damage has left no sample of workspace"), "{failure}");
+}
+
+#[tokio::test]
+async fn the_backup_must_be_named_if_a_deleted_workspace_has_a_successor() {
+    let store = tempfile::tempdir().unwrap();
+    let site = BackupCluster::start(1, &[folder_flag(&store)]);
+    let operator = &site.operator;
+    for command in ["restore", "restore --workspace s", "verify"] {
+        assert!(operator.failure(command).contains("there is no backup: the store is empty; if it is a mount point"), "{command}");
     }
+    operator.succeed(Method::PUT, "/cluster/workspaces/s", "{}").await;
+    operator.import_history("s").await;
+    let (whole, first) = (operator.contents("s").await, operator.job("create"));
+    operator.succeed(Method::DELETE, "/workspaces/s", "").await;
+    operator.succeed(Method::PUT, "/cluster/workspaces/s", "{}").await;
+    operator.job("create");
+    let failure = operator.failure("restore --workspace s --as old");
+    assert!(failure.contains(&format!("{} (the last before the deletion", id(&first))), "{failure}");
+    let job = operator.job(&format!("restore {} --workspace s --as old", id(&first)));
+    assert_eq!(operator.contents(job["workspaces"][0].as_str().unwrap()).await, whole);
 }
 
 #[tokio::test]

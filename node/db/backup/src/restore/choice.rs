@@ -4,7 +4,8 @@ use crate::Manifest;
 use crate::archive::Listed;
 use crate::error::{BackupError, Result};
 use model::Timestamp;
-use std::collections::BTreeMap;
+use model::time::format_time;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The cluster that restores.
 #[derive(Clone, Copy, Debug)]
@@ -48,6 +49,26 @@ pub(super) fn newest(listed: &[Listed], workspace: Option<&str>, destination: De
             )))
         }
     }
+}
+
+/// Fails if `cluster` has backups of `workspace` from both before and after one of its `deletions`: the newest is then of a successor.
+pub(super) fn ensure_one_holder(listed: &[Listed], cluster: &str, workspace: &str, deletions: &BTreeSet<Timestamp>) -> Result<()> {
+    let own = listed.iter().filter(|one| one.cluster == cluster).filter_map(|one| one.manifest.as_ref().ok());
+    let own: Vec<&Manifest> = own.filter(|manifest| fits(manifest, Some(workspace))).collect();
+    let Some(newest) = own.last() else { return Ok(()) };
+    let last_before = |at_ms: &Timestamp| {
+        let last = own.iter().rfind(|one| one.finished_ms <= *at_ms)?;
+        Some(format!("{} (the last before the deletion at {})", last.id, format_time(*at_ms)))
+    };
+    let earlier: Vec<String> = deletions.range(..newest.finished_ms).filter_map(last_before).collect();
+    if earlier.is_empty() {
+        return Ok(());
+    }
+    Err(BackupError::refused(format_args!(
+        "workspace {workspace} was deleted and created again; name one of these backups: {}; {} (the newest)",
+        earlier.join("; "),
+        newest.id
+    )))
 }
 
 fn describe(Listed { cluster, id, manifest, .. }: &Listed, own_cluster: &str) -> String {
@@ -94,6 +115,16 @@ mod tests {
         assert_eq!(newest(&listed, None, NEW).unwrap(), "old2");
         assert_eq!(newest(&listed[2..], None, NEW).unwrap(), "new101");
         assert!(matches!(newest(&[], None, NEW), Err(BackupError::NotFound { .. })));
+    }
+
+    #[test]
+    fn the_backups_of_a_deleted_workspace_and_of_its_successor_are_ambiguous() {
+        let listed =
+            [backup("a", 1, &["s"]), backup("new", 2, &["s"]), backup("new", 4, &["s"]), backup("new", 6, &[]), backup("new", 8, &["s"])];
+        let check = |at_ms| ensure_one_holder(&listed, "new", "s", &[at_ms].into());
+        assert_eq!([1, 2, 7, 8, 9].map(|at_ms| check(at_ms).is_ok()), [true, false, false, true, true]);
+        let error = check(7).unwrap_err().to_string();
+        assert!(error.contains(": new4 (the last before") && error.ends_with("; new8 (the newest)"), "{error}");
     }
 
     #[test]

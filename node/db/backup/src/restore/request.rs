@@ -41,7 +41,14 @@ pub fn resolve<'a>(node: &'a StorageHandle, store: &'a Store, Request { mut rest
             Some(id) => id,
             None => {
                 let destination = Destination { cluster: &node.cluster().cluster_id(), created_ms: default.created_ms };
-                choice::newest(&archive::list(store).await?, restore.workspace.as_deref(), destination)?
+                let listed = archive::list(store).await?;
+                let chosen = choice::newest(&listed, restore.workspace.as_deref(), destination)?;
+                if let Some(id) = &restore.workspace {
+                    let hidden = meta.hidden_with_id(id).filter(|(_, hidden)| hidden.has_samples).map(|(_, hidden)| hidden.at_ms);
+                    let deletions = hidden.chain(meta.backup.deleted_workspaces.get(id).into_iter().flatten().copied()).collect();
+                    choice::ensure_one_holder(&listed, destination.cluster, id, &deletions)?;
+                }
+                chosen
             }
         };
         let manifest = Archive::open(node, store, &restore.backup).await?.manifest;

@@ -16,12 +16,16 @@ pub(super) fn digest(request: &impl Serialize) -> u64 {
 }
 
 impl MetaState {
-    /// The answer to a request whose token was used before, if it was: what the workspace is now, or that it was another request.
+    /// The answer to a request whose token was used before, if it was: what the workspace is now, or a conflict.
     pub(super) fn answered(&mut self, token: Option<&str>, digest: u64, now_ms: i64) -> Option<MetaResponse> {
         self.forget_old_tokens(now_ms);
         let known = self.tokens.get(token?)?;
         Some(match self.workspaces.get(&known.workspace) {
             Some(workspace) if known.digest == digest => MetaResponse::Workspace { workspace: Box::new(workspace.clone()) },
+            None if known.digest == digest => {
+                let reason = "the workspace that this client token created has been deleted; use a new token".to_owned();
+                MetaResponse::Conflict { id: known.workspace.clone(), reason }
+            }
             _ => reused(known),
         })
     }
