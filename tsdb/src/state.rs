@@ -21,7 +21,7 @@ mod tombstones;
 pub(crate) use cold::Cold;
 pub use day_versions::DayVersion;
 pub(crate) use day_versions::DayVersions;
-pub(crate) use elections::{AHEAD_MS_MAX, ElectionTimes, Elections, Heard, InheritedElection, Probe, SCRAPE_DELAY_MS, STEP_MS_MAX, Spans};
+pub(crate) use elections::{ElectionTimes, Elections, Heard, InheritedElection, Probe, SCRAPE_DELAY_MS, STEP_MS_MAX, Spans};
 pub(crate) use exemplars::{Exemplars, Stored, StoredExemplar};
 pub(crate) use handovers::{HandoverIndexes, Handovers, SeriesGap};
 pub(crate) use import_elections::ImportElections;

@@ -1,6 +1,6 @@
 //! HA replicas and the time of their shards.
 
-use crate::support::{NO_USAGE_TRACKING, create_workspace, value, wait_level, write};
+use crate::support::{NO_USAGE_TRACKING, TIMEOUT, create_workspace, list, placement, value, wait_level, write};
 use futures::future::join_all;
 use sim::scenario::{self, Node, Series};
 use std::ops::Range;
@@ -223,4 +223,98 @@ fn c10_each_scrape_of_generated_named_pairs_is_stored_once_in_20_shards() {
     scenario::run(async |cluster| {
         assert_named_pairs_count_once(&cluster.start::<1>(&[NO_USAGE_TRACKING, "--cluster.initial-shards=20"]).await).await;
     });
+}
+
+/// Repeats a request for as long as a failover can take.
+async fn deliver(node: Node<'_>, series: &[Series]) {
+    let is_accepted = async || [202, 204].contains(&node.write("default", series).await.status).then_some(());
+    node.cluster.eventually("a request is accepted", Duration::from_secs(200), is_accepted).await;
+}
+
+fn scrapes(first_ms: i64, count: i64) -> Vec<(i64, f64)> {
+    (0..count).map(|scrape| (first_ms + scrape * SCRAPE_MS, 1.0)).collect()
+}
+
+async fn count_scrapes(node: Node<'_>, cluster: &str) -> f64 {
+    value(node, "default", &format!("sum(count_over_time(up{{cluster='{cluster}'}}[12h]))"), node.cluster.now_ms()).await
+}
+
+/// The election is vacant, at first because the cluster is new, and then after an outage of the link. One replica dies in its backlog.
+#[test]
+fn c10_no_backlog_is_lost_if_both_replicas_begin_in_the_same_instant() {
+    scenario::run(async |cluster| {
+        let nodes @ [node, ..] = cluster.start::<3>(&[NO_USAGE_TRACKING, ONE_SHARD]).await;
+        wait_level(&nodes).await;
+        let first_ms = cluster.now_ms() - 400 * SCRAPE_MS;
+        for round in 0..2 {
+            join_all((0..8).map(async |number| {
+                let name = number.to_string();
+                let send = async |replica, count| {
+                    let samples = scrapes(first_ms + round * 160 * SCRAPE_MS, count);
+                    deliver(node, &[Series::new("up", &[("cluster", &name), ("__replica__", replica)], &samples)]).await;
+                };
+                join_all([send(["a", "b"][number % 2], 40), send(["b", "a"][number % 2], 160)]).await;
+                assert_eq!(count_scrapes(node, &name).await, 160.0 * (round + 1) as f64, "cluster {name} in round {round}");
+            }))
+            .await;
+            cluster.sleep(8 * SCRAPE).await;
+        }
+    });
+}
+
+/// Returns two nodes without which the meta group works, and some shards of `default` do. Its first shard does unless `has_first`.
+async fn nodes_of_some_shards<'a>(nodes: &[Node<'a>], has_first: bool) -> Option<[Node<'a>; 2]> {
+    let (groups, shards) = (placement(nodes[0]).await?, list(nodes[0], "/cluster/shards").await);
+    let pairs = nodes.iter().enumerate().flat_map(|(at, one)| nodes[..at].iter().map(|other| [*one, *other]));
+    pairs.into_iter().find(|pair| {
+        let is_lost = |stores: &Vec<u64>| 2 * pair.iter().filter(|node| stores.contains(&node.id())).count() >= stores.len();
+        let of_default = groups.iter().zip(&shards).filter(|(_, shard)| shard["workspace"] == "default");
+        let lost: Vec<bool> = of_default.map(|(stores, _)| is_lost(stores)).collect();
+        !is_lost(&groups[0]) && lost.first() == Some(&has_first) && lost.contains(&true) && lost.contains(&false)
+    })
+}
+
+/// The replica `a` has sent a backlog and died. Then `b` sends the same times, while some shards are unavailable.
+fn assert_only_backlogs_wait_for_other_shards(has_first: bool) {
+    scenario::run(async |cluster| {
+        let nodes = cluster.start::<5>(&[NO_USAGE_TRACKING, "--cluster.initial-shards=8"]).await;
+        wait_level(&nodes).await;
+        let lost = cluster.eventually("the shards are spread", TIMEOUT, async || nodes_of_some_shards(&nodes, has_first).await).await;
+        let node = *nodes.iter().find(|node| lost.iter().all(|lost| lost.id() != node.id())).unwrap();
+        let start_ms = cluster.now_ms();
+        // Every other backlog is imported.
+        let backlog = |number: i64, pod| {
+            let samples = scrapes(start_ms - [1, 5][number as usize % 2] * 3_600_000, 20);
+            [Series::new("up", &[("cluster", &number.to_string()), ("__replica__", pod), ("pod", pod)], &samples)]
+        };
+        join_all((0..32).map(async |number| deliver(node, &backlog(number, "a")).await)).await;
+        lost.iter().for_each(|node| node.kill());
+        cluster.sleep(8 * SCRAPE).await;
+        join_all((0..32).map(async |number| node.write("default", &backlog(number, "b")).await)).await;
+
+        let statuses = join_all((0..16).map(async |number| {
+            let name = format!("current-{number}");
+            let labels = [("cluster", &*name), ("pod", "a"), ("__replica__", "a")];
+            let send = async |labels| node.write("default", &[Series::new("up", labels, &scrapes(cluster.now_ms(), 1))]).await.status;
+            [send(&labels[..2]).await, send(&labels[..]).await]
+        }))
+        .await;
+        assert!(statuses.contains(&[204; 2]) && statuses.iter().all(|[plain, of_pair]| plain == of_pair), "{statuses:?}");
+
+        join_all(lost.iter().map(|node| node.restart())).await;
+        join_all((0..32).map(async |number| deliver(node, &backlog(number, "b")).await)).await;
+        for number in 0..32 {
+            assert_eq!(count_scrapes(node, &number.to_string()).await, 20.0, "cluster {number}");
+        }
+    });
+}
+
+#[test]
+fn c10_only_the_backlog_of_a_named_pair_waits_for_the_first_shard() {
+    assert_only_backlogs_wait_for_other_shards(true);
+}
+
+#[test]
+fn c10_only_the_backlog_of_a_named_pair_waits_for_a_further_shard() {
+    assert_only_backlogs_wait_for_other_shards(false);
 }

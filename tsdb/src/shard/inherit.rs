@@ -6,7 +6,7 @@ use super::Shard;
 use crate::entry::{RulesVersion, Twin};
 use crate::record::Item;
 use crate::rows::{Row, Rows};
-use crate::state::{AHEAD_MS_MAX, InheritedElection, Spans, shard_of};
+use crate::state::{InheritedElection, Spans, shard_of};
 use bytes::Bytes;
 use model::replicas::repeats_name;
 use model::{Generation, ShardId, Timestamp};
@@ -22,6 +22,8 @@ const QUEUE_MS: i64 = 3000;
 const SOURCES_MAX: usize = 4;
 /// How long after its end the shards of a generation are asked because they may have got a backlog.
 const BACKLOG_MS: i64 = 7 * 86_400_000;
+/// Up to this age a sample is current.
+const CURRENT_MS: i64 = 60_000;
 
 /// The shards to ask before an election.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,19 +35,33 @@ pub struct ElectionSources {
 }
 
 /// Whether `replica` is a standby in any of the [`Shard::election`]s, in which the elected replica has not come near `newest_ms` yet.
+/// `timeout_ms` is the failover timeout that the user has chosen.
 #[must_use]
-pub fn is_ahead_of_elected(elections: &[Bytes], replica: &str, newest_ms: Timestamp) -> bool {
-    let of_others = elections.iter().filter_map(|bytes| InheritedElection::decode(bytes).ok()).filter(|one| one.replica() != replica);
-    of_others.map(|election| election.newest_ms()).min().is_some_and(|reached_ms| reached_ms < Some(newest_ms.saturating_sub(AHEAD_MS_MAX)))
+pub fn is_ahead_of_elected(elections: &[Bytes], replica: &str, newest_ms: Timestamp, timeout_ms: Option<u32>) -> bool {
+    let mut elections = elections.iter().filter_map(|bytes| InheritedElection::decode(bytes).ok());
+    elections.any(|election| election.replica() != replica && !election.has_come_near(newest_ms, timeout_ms))
+}
+
+/// Whether `rows` are a backlog: each of their series has an old sample. A punctual sender can have a target with old timestamps.
+#[must_use]
+pub fn is_backlog(now_ms: Timestamp, rows: &[u8]) -> bool {
+    let series = |is_old: bool| -> BTreeSet<_> {
+        let rows = Rows::new(rows).map_while(Result::ok);
+        rows.filter(|row| row_has_sample(row, |t| (now_ms.saturating_sub(t) > CURRENT_MS) == is_old)).map(|row| row.fp128).collect()
+    };
+    let old = series(true);
+    !old.is_empty() && series(false).is_subset(&old)
 }
 
 /// Whether a float or a histogram in `rows` has a timestamp that `is_wanted`. Ignores malformed rows.
 pub(super) fn has_sample(rows: &[u8], is_wanted: impl Fn(Timestamp) -> bool) -> bool {
-    Rows::new(rows).map_while(Result::ok).any(|row| {
-        let mut is_found = row.samples().any(|sample| is_wanted(sample.timestamp_ms));
-        let read = row.records(|item, _| is_found |= matches!(item, Item::Sample(record) if is_wanted(record.timestamp_ms)));
-        read.is_ok() && is_found
-    })
+    Rows::new(rows).map_while(Result::ok).any(|row| row_has_sample(&row, &is_wanted))
+}
+
+fn row_has_sample(row: &Row<'_>, is_wanted: impl Fn(Timestamp) -> bool) -> bool {
+    let mut is_found = row.samples().any(|sample| is_wanted(sample.timestamp_ms));
+    let read = row.records(|item, _| is_found |= matches!(item, Item::Sample(record) if is_wanted(record.timestamp_ms)));
+    read.is_ok() && is_found
 }
 
 impl Shard {
@@ -90,6 +106,17 @@ impl Shard {
         };
         let is_open = || self.told.is_election_vacant(applied_ms, twin.cluster) || is_in_doubt();
         self.rules_version() >= RulesVersion::V7 && (rows.is_empty() || (is_open() && self.names_replica(twin, rows)))
+    }
+
+    /// Whether the sender must stand for election with a part without rows, before it sends `rows`.
+    ///
+    /// Another replica can win a vacant election with an entry that is not applied yet. [`Shard::postpones`] would not know that the
+    /// sender is a standby then, and apply would drop its backlog.
+    #[must_use]
+    pub fn must_stand_first(&self, now_ms: Timestamp, twin: Twin<'_>, rows: &[u8]) -> bool {
+        self.told.is_election_vacant(now_ms.saturating_add(QUEUE_MS), twin.cluster)
+            && self.rules_version() >= RulesVersion::V7
+            && has_sample(rows, |t| now_ms.saturating_sub(t) > CURRENT_MS)
     }
 
     /// Whether a label in `rows` may repeat the name of their sender. A router omits the labels of a series that it has sent before,

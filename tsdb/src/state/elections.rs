@@ -9,7 +9,7 @@ mod tenure;
 pub(crate) use inherit::InheritedElection;
 pub(crate) use interval::Probe;
 pub(crate) use spans::Spans;
-pub(crate) use tenure::{AHEAD_MS_MAX, STEP_MS_MAX};
+pub(crate) use tenure::STEP_MS_MAX;
 
 use crate::entry::{RulesVersion, Twin};
 use crate::error::Corruption;

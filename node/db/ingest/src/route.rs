@@ -25,6 +25,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::shard::LocalShard;
+use storage::shard::election::Hearing;
 use storage::shard::runner::{Outcome, QueuedWrite, WriteReceipt};
 use storage::shard::twin::Twin;
 use tokio::time::Instant;
@@ -272,10 +273,12 @@ fn write_local(
             if kind.is_import() {
                 return storage::shard::import::submit(node.storage(), &local, part).await.into();
             }
-            let announce =
-                |first, generation| announce(node, local.workspace.as_str(), ShardWrite::announcing(first, generation, part.twin.clone()));
+            let announce = |hearing| announce(node, local.workspace.as_str(), hearing, part.twin.clone());
             if let Err(error) = storage::shard::election::inherit(node.storage(), &local, &part, announce).await {
                 return Outcome::Unavailable(error.to_string()).into();
+            }
+            if let Some(receipt) = stand_for_election(node, &local, &part).await {
+                return receipt;
             }
             queue_fairly(node, &local, part, kind, pause).await
         };
@@ -284,10 +287,21 @@ fn write_local(
     })
 }
 
-/// Lets an HA replica stand for election in the shard of `part`, and returns whether that shard has heard it.
-fn announce<'a>(node: &'a IngestHandle, workspace: &'a str, part: ShardWrite) -> BoxFuture<'a, bool> {
+/// Decides a vacant HA election before old samples are judged by it. Returns a receipt if that has failed.
+async fn stand_for_election(node: &IngestHandle, local: &LocalShard, part: &QueuedWrite) -> Option<WriteReceipt> {
+    let twin =
+        part.twin.as_ref().filter(|twin| local.shard.must_stand_first(node.cluster().time().latest(), twin.borrowed(), &part.rows))?;
+    let (batch_id, twin) = (rand::rng().random(), Some(Arc::clone(twin)));
+    let receipt = local.queue.write_urgent(QueuedWrite { batch_id, rows: Bytes::new(), twin, is_backlog: false, ..*part }, None).await;
+    (!matches!(receipt.outcome, Outcome::Applied(_))).then_some(receipt)
+}
+
+/// Lets an HA replica stand for election in the first shard, and returns whether that shard has heard it.
+fn announce<'a>(node: &'a IngestHandle, workspace: &'a str, hearing: Hearing, twin: Option<Arc<Twin>>) -> BoxFuture<'a, bool> {
     Box::pin(async move {
-        let outcomes = write(node, workspace, Kind::Write, &[part], Instant::now() + ANNOUNCEMENT_BUDGET).await;
+        let part = ShardWrite::announcing(hearing.shard, hearing.generation, twin);
+        let kind = if hearing.is_backlog { Kind::LateWrite } else { Kind::Write };
+        let outcomes = write(node, workspace, kind, &[part], Instant::now() + ANNOUNCEMENT_BUDGET).await;
         matches!(outcomes[..], [PartOutcome::Final(_)])
     })
 }

@@ -285,7 +285,41 @@ fn c10_a_standby_keeps_the_backlog_that_the_elected_replica_has_yet_to_send() {
         scenario.scrapers[0] = HaScraper { lagging_s: 100..i64::MAX, lag_s: 380, down_s: 560..i64::MAX, ..scenario.scrapers[0].clone() };
         scenario.run().failover_and_gap_s().1
     });
-    assert!(results[0] > 300 && results[1] <= 60 + 30, "{results:?}");
+    assert!(results[0] > 300 && results[1] <= 30 + 15, "{results:?}");
+}
+
+#[test]
+fn c10_a_replica_that_dies_in_its_backlog_loses_no_more_than_one_that_is_current() {
+    for offset_s in [1, 7, 14] {
+        let mut scenario = HaScenario::new(RulesVersion::V7);
+        scenario.scrapers[1].offset_s = offset_s;
+        scenario.scrapers[0].down_s = 560..i64::MAX;
+        let ordinary_s = scenario.run().failover_and_gap_s().1;
+        scenario.outages_s.push(100..500);
+        scenario.scrapers[0] = HaScraper { lagging_s: 100..i64::MAX, lag_s: 380, ..scenario.scrapers[0].clone() };
+        let gap_s = scenario.run().failover_and_gap_s().1;
+        assert!(gap_s <= ordinary_s, "{gap_s} s instead of {ordinary_s} s, at an offset of {offset_s} s");
+    }
+}
+
+#[test]
+fn c10_the_import_of_a_standby_is_ahead_by_at_most_the_failover_timeout_and_a_minute() {
+    let run = HaScenario::new(RulesVersion::V7).run();
+    let (elections, newest_ms) = ([run.replica.shard.election("eu").unwrap()], run.samples(0).last().unwrap().timestamp_ms);
+    for (timeout_ms, ahead_ms) in [(None, 30_000), (Some(20_000), 20_000), (Some(600_000), 60_000)] {
+        let is_ahead = |ms| is_ahead_of_elected(&elections, "b", newest_ms + ms, timeout_ms);
+        assert_eq!([ahead_ms, ahead_ms + 1].map(is_ahead), [false, true], "{timeout_ms:?}");
+    }
+}
+
+#[test]
+fn c10_rows_are_a_backlog_if_each_series_has_an_old_sample() {
+    let is_one = |ages_s: &[(u32, i64)]| {
+        let rows: Vec<_> = ages_s.iter().map(|(number, age_s)| (series(*number), T0 - age_s * SECOND, 1.0)).collect();
+        is_backlog(T0, &encode_rows(&rows))
+    };
+    assert!(is_one(&[(0, 61)]) && is_one(&[(0, 600), (1, 600), (0, 0)]));
+    assert!(!is_one(&[]) && !is_one(&[(0, 60)]) && !is_one(&[(0, 600), (1, 0)]));
 }
 
 #[test]

@@ -4,7 +4,8 @@
 //! election: replica | heard_ms i64 | interval | coverage | tenure? | spans?      (from versions 6 and 7 of the write rules on)
 //! ```
 
-use super::{Coverage, Elections, Followed, ScrapeInterval, Spans, Tenure, skipped_ms};
+use super::tenure::ahead_ms;
+use super::{Coverage, Elections, Failover, Followed, ScrapeInterval, Spans, Tenure, skipped_ms};
 use crate::entry::RulesVersion;
 use crate::error::Corruption;
 use crate::wire::{Reader, put_bytes};
@@ -32,9 +33,10 @@ impl InheritedElection {
         &self.0.replica
     }
 
-    /// The newest sample of all replicas that were elected so far.
-    pub(crate) fn newest_ms(&self) -> Option<Timestamp> {
-        self.0.coverage.newest_ms
+    /// Whether the replicas that were elected so far have come near the sample time `t`. `timeout_ms` is the user's failover timeout.
+    pub(crate) fn has_come_near(&self, t: Timestamp, timeout_ms: Option<u32>) -> bool {
+        let timeout_ms = self.0.timeout_ms(Failover::new(RulesVersion::NEWEST, timeout_ms));
+        self.0.coverage.newest_ms >= Some(t.saturating_sub(ahead_ms(timeout_ms)))
     }
 
     /// Whether the elected replica has been heard after `heard_after_ms`, and is not behind.
@@ -110,5 +112,34 @@ impl Elections {
         if own.interval.estimate_ms().is_none() {
             own.interval = other.interval;
         }
+        // A shard that has only heard a part without rows learns here that the replica has caught up.
+        if version >= RulesVersion::V7 && !own.is_behind(self.failover) {
+            own.tenure.behind_since_ms = None;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::entry::Twin;
+
+    #[test]
+    fn c10_a_replica_that_has_caught_up_in_another_shard_is_not_overtaken_from_version_7_on() {
+        const HEARD_MS: Timestamp = 3_600_000;
+        let shard = |newest_ms| {
+            let mut elections = Elections::default();
+            elections.hear(HEARD_MS, Twin { cluster: "eu", replica: "a" });
+            elections.cover("eu", newest_ms);
+            elections.note_progress("eu");
+            elections
+        };
+        let is_overtaken = |version, newest_ms| {
+            let (mut own, now_ms) = (shard(0), HEARD_MS + 20_000);
+            own.inherit(now_ms, "eu", InheritedElection::decode(&shard(newest_ms).export("eu").unwrap()).unwrap(), version);
+            own.times("eu").unwrap().is_overtaken(now_ms, now_ms)
+        };
+        assert!(is_overtaken(RulesVersion::V6, HEARD_MS) && is_overtaken(RulesVersion::V7, 1000));
+        assert!(!is_overtaken(RulesVersion::V7, HEARD_MS));
     }
 }

@@ -18,10 +18,16 @@ const TICK_MS: i64 = 2000;
 pub(crate) const STEP_MS_MAX: i64 = 6000;
 /// A replica is behind if its newest sample is this many failover timeouts old when it is heard.
 const BEHIND_TIMEOUTS: i64 = 2;
-/// How far the backlog of a standby may be ahead of that of the elected replica. Their scrapes are up to an interval apart.
-pub(crate) const AHEAD_MS_MAX: i64 = 60_000;
+/// See [`ahead_ms`].
+const AHEAD_MS_MAX: i64 = 60_000;
 /// How long a standby waits for an elected replica that is behind. After that it may catch up, so that it can take over.
 const CATCH_UP_MS_MAX: i64 = 5 * 60_000;
+
+/// How far the backlog of a standby may be ahead of that of the elected replica, because their scrapes are up to an interval apart.
+/// That time is lost if the elected one dies, so it is no more than any failover loses.
+pub(super) fn ahead_ms(timeout_ms: i64) -> i64 {
+    timeout_ms.min(AHEAD_MS_MAX)
+}
 
 /// The record of the elected replica of a cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -69,7 +75,7 @@ impl ElectionTimes {
 
     /// Returns the old sample times that the elected replica has yet to send, while a standby must keep them.
     pub(crate) fn awaited_ms(&self, now_ms: Timestamp) -> Option<Range<Timestamp>> {
-        let from_ms = self.progress_ms.map_or(Timestamp::MIN, |ms| ms.saturating_add(AHEAD_MS_MAX + 1));
+        let from_ms = self.progress_ms.map_or(Timestamp::MIN, |ms| ms.saturating_add(ahead_ms(self.timeout_ms) + 1));
         let awaited_ms = from_ms..now_ms.saturating_sub(BEHIND_TIMEOUTS * self.timeout_ms);
         let is_catching_up = self.behind_since_ms.is_none_or(|since_ms| now_ms.saturating_sub(since_ms) < CATCH_UP_MS_MAX);
         (is_catching_up && !awaited_ms.is_empty()).then_some(awaited_ms)
@@ -87,6 +93,11 @@ impl ElectionTimes {
 }
 
 impl Followed {
+    /// Whether the newest sample was far in the past when the replica was last heard.
+    pub(super) fn is_behind(&self, failover: Failover) -> bool {
+        self.coverage.newest_ms <= Some(self.heard_ms.saturating_sub(BEHIND_TIMEOUTS * self.timeout_ms(failover)))
+    }
+
     /// The part of a step of entry time in which the replica is overdue. It is 0 once the failover timeout has passed.
     fn overdue_ms(&self, from_ms: Timestamp, to_ms: Timestamp, failover: Failover) -> i64 {
         if self.is_silent(from_ms, failover) {
@@ -126,9 +137,8 @@ impl Elections {
     /// Records whether the elected replica of `cluster` is behind, after one of its parts.
     pub(crate) fn note_progress(&mut self, cluster: &str) {
         let Some(followed) = self.clusters.get_mut(cluster) else { return };
-        let behind_until_ms = followed.heard_ms.saturating_sub(BEHIND_TIMEOUTS * followed.timeout_ms(self.failover));
         let since_ms = followed.tenure.behind_since_ms.unwrap_or(followed.heard_ms);
-        followed.tenure.behind_since_ms = (followed.coverage.newest_ms <= Some(behind_until_ms)).then_some(since_ms);
+        followed.tenure.behind_since_ms = followed.is_behind(self.failover).then_some(since_ms);
     }
 
     /// Records that the elected replica of `cluster` has taken over at `began_ms`.

@@ -6,13 +6,14 @@ use super::twin::Twin;
 use crate::StorageHandle;
 use crate::admin::{self, AdminError};
 use futures::future::{BoxFuture, join_all, try_join_all};
+use meta::ingest::FailoverTimeout;
 use model::{Generation, ShardId, Timestamp};
 use parking_lot::Mutex;
 use raft::ProposeError;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tsdb::error::Corruption;
-use tsdb::shard::{ElectionSources, is_ahead_of_elected};
+use tsdb::shard::{ElectionSources, is_ahead_of_elected, is_backlog};
 
 /// How often a leader asks the first shard about each replica.
 const COMPARISON_MS: i64 = 15_000;
@@ -41,6 +42,9 @@ pub enum InheritError {
     /// Another shard has not answered.
     #[error("the elected HA replica is unknown: {0}")]
     Source(#[from] AdminError),
+    /// The first shard has not heard the sender of a backlog.
+    #[error("the elected HA replica is unknown, because a shard of the workspace is unavailable")]
+    NotHeard,
     /// Its answer cannot be read.
     #[error("the HA election of another shard is malformed: {0}")]
     Malformed(#[from] Corruption),
@@ -49,10 +53,21 @@ pub enum InheritError {
     Propose(#[from] ProposeError),
 }
 
+/// A part without rows for the first shard, from the sender of another part.
+#[derive(Clone, Copy, Debug)]
+pub struct Hearing {
+    /// The first shard.
+    pub shard: ShardId,
+    /// Its generation.
+    pub generation: u64,
+    /// Whether the other part is a backlog.
+    pub is_backlog: bool,
+}
+
 /// Copies the elections of other shards into the log, if this one cannot judge `part` alone. Call it before the part is queued.
 ///
-/// `announce` writes a part without rows from the same sender to the first shard with its generation, and returns whether it was applied.
-/// That shard then asks all others. So one of two replicas that begin at once is a standby before its rows are judged, in any shard.
+/// `announce` writes a [`Hearing`], and returns whether it was applied. The first shard then asks all others. So one of two replicas that
+/// begin at once is a standby before its rows are judged, in any shard. A backlog needs all answers, but current samples need none.
 ///
 /// # Errors
 /// See [`InheritError`].
@@ -60,7 +75,7 @@ pub async fn inherit<'a>(
     node: &Arc<StorageHandle>,
     local: &Arc<LocalShard>,
     part: &QueuedWrite,
-    announce: impl FnOnce(ShardId, u64) -> BoxFuture<'a, bool>,
+    announce: impl FnOnce(Hearing) -> BoxFuture<'a, bool>,
 ) -> Result<(), InheritError> {
     let Some(twin) = part.twin.as_ref().filter(|_| local.group.is_leader() && !node.cluster().disk_state().is_full()) else {
         return Ok(());
@@ -82,10 +97,20 @@ pub async fn inherit<'a>(
             follow_first_shard(node, local, twin, first);
         }
         if local.shard.must_consult(now_ms, twin.borrowed(), &part.rows, is_periodic) {
-            // A part without rows has come to the first shard before any other.
-            let has_first_heard = if part.rows.is_empty() { first != local.id } else { announce(first, *generation).await };
+            let is_backlog = if part.rows.is_empty() { part.is_backlog } else { is_backlog(now_ms, &part.rows) };
+            let has_first_heard = if part.rows.is_empty() {
+                // Such a part has come to the first shard before any other.
+                first != local.id
+            } else if announce(Hearing { shard: first, generation: *generation, is_backlog }).await {
+                true
+            } else if is_backlog {
+                return Err(InheritError::NotHeard);
+            } else {
+                false
+            };
             let mut peers = local.shard.peers(now_ms);
             peers.retain(|peer| (*peer == first) == has_first_heard && !sources.shards.contains(peer));
+            sources.is_required |= is_backlog;
             sources.shards.splice(..0, peers);
         }
     }
@@ -107,7 +132,9 @@ pub async fn is_ahead(
     newest_ms: Timestamp,
 ) -> Result<bool, InheritError> {
     let elections = try_join_all(shards.iter().map(|shard| admin::ha_election(node, workspace, *shard, &twin.cluster))).await?;
-    Ok(is_ahead_of_elected(&elections.into_iter().flatten().collect::<Vec<_>>(), &twin.replica, newest_ms))
+    let timeout = node.cluster().meta().workspace(workspace).and_then(|workspace| workspace.record.service.ingest.ha_failover_timeout);
+    let elections: Vec<_> = elections.into_iter().flatten().collect();
+    Ok(is_ahead_of_elected(&elections, &twin.replica, newest_ms, timeout.map(FailoverTimeout::as_ms)))
 }
 
 /// Elects the replica of the first shard of the workspace in the background. No write waits for that shard.
@@ -142,6 +169,8 @@ fn copy_elections<'a>(
         for answer in answers {
             match answer {
                 Ok(election) => elections.extend(election),
+                // Retention removes the shards of old generations.
+                Err(AdminError::Unavailable { shard, .. }) if node.cluster().meta().get().record(shard).is_none() => {}
                 Err(error) if sources.is_required => return Err(error.into()),
                 Err(error) => tracing::debug!(shard = %local.id, %error, "an HA election goes ahead without another shard"),
             }

@@ -18,7 +18,9 @@ impl Twin {
         Origin::Twin(self.borrowed())
     }
 
-    pub(super) fn borrowed(&self) -> tsdb::entry::Twin<'_> {
+    /// Returns the same sender as a shard takes it.
+    #[must_use]
+    pub fn borrowed(&self) -> tsdb::entry::Twin<'_> {
         tsdb::entry::Twin { cluster: &self.cluster, replica: &self.replica }
     }
 }
