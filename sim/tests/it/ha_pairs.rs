@@ -1,5 +1,7 @@
 //! HA replicas and the time of their shards.
 
+mod operator;
+
 use crate::support::{NO_USAGE_TRACKING, TIMEOUT, create_workspace, list, placement, value, wait_level, write};
 use futures::future::join_all;
 use sim::scenario::{self, Node, Series};

@@ -44,7 +44,9 @@ impl Shard {
         let (election, times) = (InheritedElection::decode(election).ok()?, self.told.election_times(cluster)?);
         let twin = Twin { cluster, replica: election.replica() };
         let is_due = election.is_held(now_ms.saturating_sub(times.timeout_ms)) && self.told.is_standby(now_ms, twin);
-        is_due.then(|| entry::follow_election(now_ms, twin))
+        // A replica with other targets may send nothing here, and would keep out the series that this shard has.
+        let has_same_targets = operator_shard(&self.told.elected_replica(cluster)?) == operator_shard(twin.replica);
+        (is_due && has_same_targets).then(|| entry::follow_election(now_ms, twin))
     }
 
     /// Elects a replica, as after a failover.
