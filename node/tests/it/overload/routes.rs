@@ -37,7 +37,7 @@ const BOUNDED: &str = "BuildInfo Features ActiveQueries CancelQuery DeleteSeries
     DeleteQueryLoggingConfiguration ListScrapers GetDefaultScraperConfiguration DescribeScraper DeleteScraper
     DescribeScraperLoggingConfiguration DeleteScraperLoggingConfiguration CreateAnomalyDetector ListAnomalyDetectors PutAnomalyDetector
     DescribeAnomalyDetector DeleteAnomalyDetector ListRemovals UndoRemoval PurgeRemoval ListVersions GetVersion PurgeVersion
-    TakeOverGrants ListKeptAddresses EndKeptAddresses ListDeletions UndoDeletion PurgeDeletion";
+    TakeOverGrants ListKeptAddresses EndKeptAddresses ListDeletions UndoDeletion PurgeDeletion TestEmergencyWebhook";
 
 /// Returns the innermost name of the endpoint of a route.
 fn name_of(route: &Route) -> String {
