@@ -70,19 +70,32 @@ async fn keep_crashing(node: Node<'_>, end_ms: i64) {
     sleep_until(cluster, end_ms).await;
 }
 
-/// Checks both Alertmanagers against a Prometheus that sees all troubles. Each may page `copies` times.
+/// How the notifications may differ from those of Prometheus.
+#[derive(Clone, Copy)]
+struct Leeway {
+    /// How often each page may come.
+    copies: usize,
+    /// Whether any alert may stay open until the outage is over.
+    stays_open: bool,
+}
+
+/// No alert is resolved soon after a node has stopped, because samples may have been lost.
+const CRASH_LOOP: Leeway = Leeway { copies: 1, stays_open: true };
+
+/// Checks both Alertmanagers against a Prometheus that sees all troubles.
 ///
 /// A page from before `start_ms` need not be resolved before `end_ms`. An external Alertmanager cannot page for it again until it expires.
 /// Returns what they have sent about the pushed series.
-fn check_scraped(monitored: &Monitored<'_>, outage: &Range<i64>, copies: usize) -> Vec<Notifications> {
-    let mut rest = Vec::new();
+fn check_scraped(monitored: &Monitored<'_>, outage: &Range<i64>, leeway: Leeway) -> Vec<Notifications> {
+    let (Leeway { copies, stays_open }, mut rest) = (leeway, Vec::new());
     for (is_external, mut notifications) in [false, true].into_iter().zip(monitored.sent()) {
         for (target, (kind, times)) in &*monitored.troubles.lock() {
             let (alert, page_ms, resolve_ms) = TROUBLES[*kind];
             let sent = notifications.remove(&key(alert, target)).unwrap_or_default();
             let context = format!("{alert} {target}, external: {is_external}, sent: {sent:?}, troubles: {times:?}, outage: {outage:?}");
-            let is_inherited = |time: &Range<i64>| time.start + page_ms < outage.start;
-            let is_joined = |time: &Range<i64>| is_external && times.iter().any(|other| is_inherited(other) && other.end < time.start);
+            let is_inherited = |time: &Range<i64>| time.start + page_ms < if stays_open { outage.end } else { outage.start };
+            let is_joined =
+                |time: &Range<i64>| (is_external || stays_open) && times.iter().any(|other| is_inherited(other) && other.end < time.start);
             let mut explained = 0;
             for time in times {
                 let paged =
@@ -106,7 +119,7 @@ fn check_scraped(monitored: &Monitored<'_>, outage: &Range<i64>, copies: usize) 
 }
 
 fn check(monitored: &Monitored<'_>, outage: &Range<i64>, copies: usize) {
-    for pushed in check_scraped(monitored, outage, copies) {
+    for pushed in check_scraped(monitored, outage, Leeway { copies, stays_open: false }) {
         assert_eq!([pages(&pushed, "Beating", ""), pages(&pushed, "Silent", "")], [vec![true], vec![]], "frozen alerts keep their state");
     }
 }
@@ -140,8 +153,7 @@ fn generated_troubles_page_in_time_while_one_node_is_dead_and_another_keeps_cras
         [first, second].iter().for_each(|node| node.kill());
         keep_crashing(first, start_ms + OUTAGE_MS).await;
         revive([first, second]).await;
-        // The group takes the alerts over in each pause, and is then the only one to resolve them.
-        check_scraped(&monitored, &(start_ms + OUTAGE_MS..start_ms + OUTAGE_MS), 1);
+        check_scraped(&monitored, &(start_ms..start_ms + OUTAGE_MS), CRASH_LOOP);
     });
 }
 
@@ -156,7 +168,7 @@ fn generated_troubles_page_in_time_while_a_shard_has_a_majority_only_for_moments
         keep_crashing(dead[0], start_ms + OUTAGE_MS).await;
         revive(dead).await;
         // The sender has missed the moments in which writes worked, so its series counts as ended.
-        check_scraped(&monitored, &(start_ms..start_ms + OUTAGE_MS), 1);
+        check_scraped(&monitored, &(start_ms..start_ms + OUTAGE_MS), CRASH_LOOP);
     });
 }
 
