@@ -271,9 +271,10 @@ impl State {
         self.groups.values().flat_map(BTreeMap::values).map(GroupState::pending_ms).min()
     }
 
-    /// Returns the time before which no further outage is looked for, or `None` without groups.
-    pub(super) fn outages_known_until_ms(&self) -> Option<Timestamp> {
-        Some(self.evaluated_until_ms()?.max(self.outages_settled_ms.unwrap_or(Timestamp::MIN)))
+    /// Returns the time before which no further outage is looked for, or `None` without groups. One may have delayed `waiting_ms`.
+    pub(super) fn outages_known_until_ms(&self, waiting_ms: Option<Timestamp>) -> Option<Timestamp> {
+        let evaluated_ms = self.evaluated_until_ms()?.min(waiting_ms.unwrap_or(Timestamp::MAX));
+        Some(evaluated_ms.max(self.outages_settled_ms.unwrap_or(Timestamp::MIN)))
     }
 
     /// Moves cursors and alerts that are after `now_ms` back.

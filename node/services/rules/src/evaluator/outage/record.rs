@@ -160,10 +160,9 @@ async fn confirm(node: &Arc<RulesHandle>, leader: &Leader, observed: &[Outage], 
 /// Returns the parts of the observations about which the replicated state says nothing. They never extend an outage that has ended, so
 /// that a restart does not renew the wait for it.
 fn suspected_outages(state: &State, observed: &[Outage], record: &OutageRecord) -> Vec<Outage> {
-    let Some(known_ms) = state.outages_known_until_ms() else { return Vec::new() };
     // The cursors go on while rules wait. If no earlier outage explains that wait, the previous leader has seen this one begin.
     let is_unexplained = |pending_ms: &Timestamp| record.ended.iter().all(|outage| outage.end_ms + WAIT_MS_MAX < *pending_ms);
-    let known_ms = state.oldest_pending_ms().filter(is_unexplained).map_or(known_ms, |pending_ms| pending_ms.min(known_ms));
+    let Some(known_ms) = state.outages_known_until_ms(state.oldest_pending_ms().filter(is_unexplained)) else { return Vec::new() };
     // Groups with a query offset pass the start of an outage while it lasts.
     let start_ms = record.ongoing.map_or(known_ms, |outage| outage.start_ms.min(known_ms));
     let start_ms = record.ended.iter().filter(|outage| !outage.is_refusal()).map(|outage| outage.end_ms + 1).fold(start_ms, i64::max);
