@@ -183,9 +183,8 @@ async fn alertmanagers_are_missed_if_their_discovery_fails_and_not_if_it_finds_n
     assert_eq!(site.pass(MINUTE * 2).await, [].into());
 }
 
-/// No worker hangs here, and nothing fails.
 #[tokio::test(start_paused = true)]
-async fn a_day_that_never_cools_because_of_daily_deletes() {
+async fn a_day_cools_in_time_despite_daily_deletes() {
     let site = Site::start(&COLD[..2], None).await;
     for round in 0..8 {
         site.write(&format!("old_{round}")).await;
@@ -195,7 +194,8 @@ async fn a_day_that_never_cools_because_of_daily_deletes() {
         site.delete(&format!("old_{round}")).await;
         named.extend(site.pass(HOUR * 15).await);
     }
-    assert!(named.contains(&Duty::Cooling), "{named:?}");
+    assert!(!named.contains(&Duty::Cooling), "{named:?}");
+    assert!(site.node.services.db.storage.shards().all().iter().any(|local| !local.shard.cold().days.is_empty()));
 }
 
 #[tokio::test(start_paused = true)]

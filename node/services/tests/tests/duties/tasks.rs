@@ -35,6 +35,7 @@ const OTHERS: &[&[&str]] = &[
         "inspection of lost replicas",
         "comparison of HA elections",
         "search for damage",
+        "samples of a deleted workspace",
         "report of refused writes",
         "stale markers of a target",
         "scrape source",
@@ -101,7 +102,7 @@ pub(super) fn duties_of(task: &str) -> Vec<Duty> {
 
 /// Returns the names of the tasks that the source files under `folder` spawn, other than in tests.
 fn spawned_under(folder: &Path) -> BTreeSet<String> {
-    let call = regex::Regex::new(r#"\bspawn\(\s*(?:[\w.]+(?:\(\))?,\s*)?"([^"]+)""#).unwrap();
+    let call = regex::Regex::new(r#"\bspawn\(\s*(?:&?[\w.]+(?:\(\))?,\s*)?"([^"]+)""#).unwrap();
     let (mut paths, mut names) = (vec![folder.to_owned()], BTreeSet::new());
     while let Some(path) = paths.pop() {
         if path.is_dir() && !path.ends_with("tests") && !path.ends_with("target") {
