@@ -54,9 +54,9 @@ impl<'m, 'c> Outage<'m, 'c> {
         assert!(waits.contains("alerts: only alerts are evaluated, because a shard has no majority"), "{waits}");
         assert!(waits.contains("Silent: frozen during an outage, because samples of") && !waits.contains("Down:"), "{waits}");
         futures::future::join(self.dead[0].restart(), self.dead[1].restart()).await;
-        // The sender backs off.
-        self.survivors[0].cluster.sleep(Duration::from_secs(15)).await;
-        Monitored::beat(self.survivors[0], 49).await;
+        // The sender backs off. `rate` needs two of its samples within the 25 s for which a gap in a window resolves no alert.
+        self.survivors[0].cluster.sleep(Duration::from_secs(10)).await;
+        Monitored::beat(self.survivors[0], 50).await;
         self.monitored.check();
         assert_eq!(waiting(self.survivors[0]).await, "");
     }
