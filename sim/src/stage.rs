@@ -13,7 +13,7 @@ const TICK: Duration = Duration::from_millis(1);
 /// Steps between two looks at all replicas.
 const LOOK_EVERY: u64 = 4;
 /// Simulated time after which no run goes on.
-const DURATION_MAX: Duration = Duration::from_secs(3600);
+const DURATION_MAX: Duration = Duration::from_secs(7200);
 /// Bytes that a connection takes in before its reader has read them.
 const TCP_CAPACITY: usize = 1 << 14;
 
