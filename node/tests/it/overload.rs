@@ -2,6 +2,7 @@
 
 mod canary;
 mod full;
+mod minority;
 mod reads;
 mod routes;
 mod scrapes;

@@ -1,0 +1,80 @@
+//! A node that sends the alerts of a thousand workspaces on its own.
+
+use super::watchdog::{Watchdog, small_cluster};
+use crate::support::{Caller, eventually_async, http, now_ms};
+use axum::extract::Path;
+use axum::routing::post;
+use futures::StreamExt;
+use parking_lot::Mutex;
+use reqwest::Method;
+use rustix::process::{Signal, kill_process};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+const WORKSPACES: usize = 1000;
+/// Each minute has an alert of its own, so the state of every workspace keeps changing.
+const RULES: &str =
+    r#"groups: [{name: g, interval: 1m, rules: [{alert: Tick, expr: 'count_values("minute", vector(floor(time() / 60)))'}]}]"#;
+
+/// For each minute and workspace, whether each of its pages came from a minority.
+type Pages = BTreeMap<i64, BTreeMap<usize, Vec<bool>>>;
+
+async fn add_workspace(caller: &Caller, webhook: String) {
+    let workspace = caller.create_workspace().await;
+    let config = format!(
+        "route: {{receiver: hook, group_by: ['...'], group_wait: 0s}}
+receivers: [{{name: hook, webhook_configs: [{{url: '{webhook}', send_resolved: false}}]}}]"
+    );
+    let config = alerting::alertmanager::definition::wrap(&config, &[]);
+    caller.succeed(Method::POST, &format!("/workspaces/{workspace}/mimir/api/v1/alerts"), config).await;
+    caller.succeed(Method::PUT, &format!("/workspaces/{workspace}/config/v1/rules/ticks"), RULES).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn c16_the_last_node_pages_for_a_thousand_workspaces_within_its_memory() {
+    let pages = Arc::<Mutex<Pages>>::default();
+    let received = Arc::clone(&pages);
+    let webhook = async move |Path(workspace): Path<usize>, body: String| {
+        let notification: Value = serde_json::from_str(&body).unwrap();
+        let minute = notification["commonLabels"]["minute"].as_str().unwrap().parse().unwrap();
+        let is_from_minority = notification["commonAnnotations"]["sent_by_minority"].is_string();
+        received.lock().entry(minute).or_default().entry(workspace).or_default().push(is_from_minority);
+    };
+    let url = http::serve(axum::Router::new().route("/{workspace}", post(webhook))).await;
+    let await_minutes = async |minutes: std::ops::RangeInclusive<i64>| {
+        for minute in minutes {
+            let is_complete = || pages.lock().get(&minute).is_some_and(|paged| paged.len() == WORKSPACES);
+            eventually_async("the minute ends", || async { (now_ms() / 60_000 > minute).then_some(()) }).await;
+            eventually_async("every workspace is paged", || async { is_complete().then_some(()) }).await;
+        }
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let up = small_cluster(3, &dir, &[]);
+    let watchdog = Watchdog::start(up.node_pid(1));
+    let caller = Caller::new(&up);
+    futures::stream::iter(0..WORKSPACES).for_each_concurrent(8, |number| add_workspace(&caller, format!("{url}/{number}"))).await;
+    watchdog.assert_within_limit("before the outage");
+
+    let others = [2, 3].map(|number| up.node_pid(number));
+    for pid in others {
+        kill_process(pid, Signal::STOP).unwrap();
+    }
+    let first = now_ms() / 60_000 + 1;
+    await_minutes(first..=first + 4).await;
+    watchdog.assert_within_limit("the outage");
+
+    // The supervisor starts them again.
+    for pid in others {
+        kill_process(pid, Signal::KILL).unwrap();
+    }
+    await_minutes(first + 5..=first + 7).await;
+    watchdog.assert_within_limit("the return");
+    let pages = pages.lock();
+    for (minute, paged) in pages.range(first..=first + 7) {
+        let doubled = paged.values().filter(|sent| sent.len() > 1).count();
+        assert_eq!(doubled, 0, "minute {} of the outage", minute - first);
+    }
+    assert!(pages[&(first + 4)].values().all(|sent| sent[0]) && pages[&(first + 7)].values().all(|sent| !sent[0]));
+}
