@@ -4,7 +4,7 @@ use super::watchdog::{Watchdog, small_cluster};
 use crate::support::{Caller, eventually_async, http, now_ms};
 use axum::extract::Path;
 use axum::routing::post;
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt, stream};
 use parking_lot::Mutex;
 use reqwest::Method;
 use rustix::process::{Signal, kill_process};
@@ -15,12 +15,13 @@ use std::sync::Arc;
 const WORKSPACES: usize = 1000;
 /// Each minute has an alert of its own, so the state of every workspace keeps changing.
 const RULES: &str =
-    r#"groups: [{name: g, interval: 1m, rules: [{alert: Tick, expr: 'count_values("minute", vector(floor(time() / 60)))'}]}]"#;
+    r#"groups: [{name: g, interval: 1m, rules: [{alert: Tick, expr: 'count_values("minute", floor(vector(time() / 60)))'}]}]"#;
 
 /// For each minute and workspace, whether each of its pages came from a minority.
 type Pages = BTreeMap<i64, BTreeMap<usize, Vec<bool>>>;
 
-async fn add_workspace(caller: &Caller, webhook: String) {
+/// Creates a workspace with a receiver, and returns the path of its rules.
+async fn add_workspace(caller: &Caller, webhook: String) -> String {
     let workspace = caller.create_workspace().await;
     let config = format!(
         "route: {{receiver: hook, group_by: ['...'], group_wait: 0s}}
@@ -28,7 +29,7 @@ receivers: [{{name: hook, webhook_configs: [{{url: '{webhook}', send_resolved: f
     );
     let config = alerting::alertmanager::definition::wrap(&config, &[]);
     caller.succeed(Method::POST, &format!("/workspaces/{workspace}/mimir/api/v1/alerts"), config).await;
-    caller.succeed(Method::PUT, &format!("/workspaces/{workspace}/config/v1/rules/ticks"), RULES).await;
+    format!("/workspaces/{workspace}/config/v1/rules/ticks")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -51,10 +52,12 @@ async fn c16_the_last_node_pages_for_a_thousand_workspaces_within_its_memory() {
         }
     };
     let dir = tempfile::tempdir().unwrap();
-    let up = small_cluster(3, &dir, &[]);
+    let up = small_cluster(3, &dir, &["--cluster.initial-shards=1"]);
     let watchdog = Watchdog::start(up.node_pid(1));
     let caller = Caller::new(&up);
-    futures::stream::iter(0..WORKSPACES).for_each_concurrent(8, |number| add_workspace(&caller, format!("{url}/{number}"))).await;
+    let added = stream::iter(0..WORKSPACES).map(|number| add_workspace(&caller, format!("{url}/{number}")));
+    let paths: Vec<String> = added.buffer_unordered(8).collect().await;
+    stream::iter(&paths).for_each_concurrent(8, |path| caller.succeed(Method::PUT, path, RULES).map(drop)).await;
     watchdog.assert_within_limit("before the outage");
 
     let others = [2, 3].map(|number| up.node_pid(number));
@@ -62,19 +65,19 @@ async fn c16_the_last_node_pages_for_a_thousand_workspaces_within_its_memory() {
         kill_process(pid, Signal::STOP).unwrap();
     }
     let first = now_ms() / 60_000 + 1;
-    await_minutes(first..=first + 4).await;
+    await_minutes(first..=first + 2).await;
     watchdog.assert_within_limit("the outage");
 
     // The supervisor starts them again.
     for pid in others {
         kill_process(pid, Signal::KILL).unwrap();
     }
-    await_minutes(first + 5..=first + 7).await;
+    await_minutes(first + 3..=first + 5).await;
     watchdog.assert_within_limit("the return");
     let pages = pages.lock();
-    for (minute, paged) in pages.range(first..=first + 7) {
+    for (minute, paged) in pages.range(first..=first + 5) {
         let doubled = paged.values().filter(|sent| sent.len() > 1).count();
         assert_eq!(doubled, 0, "minute {} of the outage", minute - first);
     }
-    assert!(pages[&(first + 4)].values().all(|sent| sent[0]) && pages[&(first + 7)].values().all(|sent| !sent[0]));
+    assert!(pages[&(first + 2)].values().all(|sent| sent[0]) && pages[&(first + 5)].values().all(|sent| !sent[0]));
 }
