@@ -25,7 +25,9 @@ pub struct DiskState {
     is_full: AtomicBool,
     /// Free bytes of the disk, as measured last; none yet if [`u64::MAX`].
     free_bytes: AtomicU64,
-    /// Set while that number is lowered for a lack of inodes.
+    /// The bytes that are used or free, or 0 if they have not been measured.
+    size_bytes: AtomicU64,
+    /// Set while the free bytes are lowered for a lack of inodes.
     lacks_inodes: AtomicBool,
     /// Set while half of the reserve is spent too: what leaders elsewhere append is refused as well. What was proposed before disks were
     /// full is taken until then, so that it commits and nobody has to wait for it to read.
@@ -42,7 +44,13 @@ impl DiskState {
     /// Creates the state of a disk that has not been measured. Raft reads `reserve_spent` too.
     #[must_use]
     pub fn new(reserve_spent: Arc<AtomicBool>) -> Self {
-        Self { is_full: AtomicBool::new(false), free_bytes: AtomicU64::new(u64::MAX), lacks_inodes: AtomicBool::new(false), reserve_spent }
+        Self {
+            is_full: AtomicBool::new(false),
+            free_bytes: AtomicU64::new(u64::MAX),
+            size_bytes: AtomicU64::new(0),
+            lacks_inodes: AtomicBool::new(false),
+            reserve_spent,
+        }
     }
 
     /// Records a measurement. Returns whether it has changed [`Self::is_full`], which it never does without a reserve.
@@ -54,6 +62,17 @@ impl DiskState {
         self.reserve_spent.store(free_bytes < reserve_bytes / 2, Ordering::Relaxed);
         let is_full = free_bytes < reserve_bytes;
         is_full != self.is_full.swap(is_full, Ordering::Relaxed)
+    }
+
+    /// Records the size of the disk.
+    pub fn set_size_bytes(&self, size_bytes: u64) {
+        self.size_bytes.store(size_bytes, Ordering::Relaxed);
+    }
+
+    /// Returns the size of the disk, or 0 if it is unknown.
+    #[must_use]
+    pub fn size_bytes(&self) -> u64 {
+        self.size_bytes.load(Ordering::Relaxed)
     }
 
     /// Records whether the next measurement is lowered for a lack of inodes.

@@ -99,7 +99,11 @@ pub const LEVEL_QUERY_ROUNDS: u32 = 13;
 pub const LEVEL_RECENT_SCRAPES: u32 = 13;
 
 /// A node may send the alerts of a control group that cannot commit, because any leader of that group can take over from it.
+/// The group records that its rules have fallen back.
 pub const LEVEL_MINORITY_ALERTS: u32 = 13;
+
+/// The meta group records which disks have been much fuller than the others.
+pub const LEVEL_DISK_PRESSURE: u32 = 13;
 
 /// No undo shortens a retention rule, a removal ends no other one's window, versions outlast bursts and know of deletions, and a deleted
 /// workspace is hidden first.

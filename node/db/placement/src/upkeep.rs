@@ -45,6 +45,10 @@ pub fn leadership(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
                     leads_since.remove(&group.shard());
                     continue;
                 }
+                // Another leader would begin the copy again.
+                if group.is_copying() {
+                    continue;
+                }
                 let status = group.status();
                 // Whoever handed it over just now may be the one that should lead, and be stopping.
                 let since = *leads_since.entry(status.shard).or_insert_with(Instant::now);
@@ -142,6 +146,9 @@ pub fn disk(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
                 continue;
             };
             let free_bytes = volume.f_bavail.saturating_mul(volume.f_frsize);
+            // As for `df`, the blocks that are reserved for root do not count.
+            let used_bytes = volume.f_blocks.saturating_sub(volume.f_bfree).saturating_mul(volume.f_frsize);
+            node.cluster().disk_state().set_size_bytes(used_bytes.saturating_add(free_bytes));
             // A file system that makes inodes as it needs them reports none at all.
             let free_inodes = (volume.f_files > 0).then_some(volume.f_favail);
             let usable_bytes = cluster::disk::usable_bytes(free_bytes, free_inodes, reserve_bytes);
