@@ -15,7 +15,7 @@ use crate::record::Item;
 use crate::resolve::PartError;
 use crate::rows::{Row, RowError, Rows, labels_of};
 use crate::state::SeriesOwner;
-use model::replicas::{operator_shard, repeats_name};
+use model::replicas::repeats_name;
 use model::{Labels, Timestamp};
 use std::collections::BTreeSet;
 use suspects::{Sighting, SuspectKey};
@@ -60,7 +60,6 @@ impl Shard {
         let kept = self.told.kept();
         let replica = HaReplica::id(twin.replica, self.told.placement_key());
         let elected = self.told.elected_replica(twin.cluster).unwrap_or_default();
-        let has_other_targets = kept.is_enabled() && operator_shard(twin.replica) != operator_shard(&elected);
         let mut suspects = self.leader.suspects.lock();
         let head = self.head.read();
         let mut predicted = 0;
@@ -76,11 +75,6 @@ impl Shard {
             }
             let Some(sent_ms) = newest_in(&row)? else { continue };
             let labels = || self.labels_of_row(&head, slot, &row);
-            // The elected replica is not going to send this series, so its first scrapes need not be lost.
-            if has_other_targets && slot.is_none() && !repeats_name(&labels()?, twin.replica) {
-                ordinals.insert(row.ordinal);
-                continue;
-            }
             let key = SuspectKey { fp128: row.fp128, replica };
             let sighting = Sighting { now_ms, sent_ms, stored_ms: stored_ms(&head, slot), progress_ms, timeout_ms: times.timeout_ms };
             if !suspects.observe(key, sighting) {

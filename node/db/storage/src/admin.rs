@@ -3,6 +3,7 @@
 use crate::read::fragment_service::{KnownMap, ready};
 use crate::read::scatter::{sets_from_wire, sets_to_wire, shards_in_range};
 use crate::shard::LocalShard;
+use crate::shard::twin::Twin;
 use crate::{StorageHandle, removals};
 use base::task;
 use bytes::Bytes;
@@ -81,6 +82,7 @@ struct Asked<'a> {
     end_ms: Timestamp,
     series: &'a [u32],
     ha_cluster: &'a str,
+    ha_filler: Option<&'a str>,
     removal: Option<u64>,
     meta_revision: u64,
 }
@@ -97,6 +99,7 @@ impl<'a> Asked<'a> {
             end_ms: i64::MAX,
             series: &[],
             ha_cluster: "",
+            ha_filler: None,
             removal: None,
             meta_revision: 0,
         }
@@ -114,6 +117,7 @@ impl<'a> Asked<'a> {
             end_ms: self.end_ms,
             series: self.series.to_vec(),
             ha_cluster: self.ha_cluster.to_owned(),
+            ha_filler: self.ha_filler.map(str::to_owned),
             removal: self.removal,
             meta_revision: self.meta_revision,
         }
@@ -246,6 +250,13 @@ pub(crate) async fn ha_election(
 ) -> Result<Option<Bytes>, AdminError> {
     let asked = Asked { ha_cluster, ..Asked::new(workspace, 0, admin_request::Kind::HaElection) };
     Ok(ask_until(node, &asked, shard, Instant::now() + ELECTION_BUDGET).await?.ha_election)
+}
+
+/// Asks the leader of the `first` shard for the turn to fill the gaps of an HA election, and returns whether `twin` has it.
+pub(crate) async fn take_ha_turn(node: &Arc<StorageHandle>, workspace: &str, first: ShardId, twin: &Twin) -> Result<bool, AdminError> {
+    let kind = admin_request::Kind::HaElection;
+    let asked = Asked { ha_cluster: &twin.cluster, ha_filler: Some(&twin.replica), ..Asked::new(workspace, 0, kind) };
+    Ok(ask_until(node, &asked, first, Instant::now() + ELECTION_BUDGET).await?.has_ha_turn)
 }
 
 /// Waits until all shards of a workspace have followed the removals that were decided before the call.
@@ -410,7 +421,7 @@ pub fn serve<'a>(node: &'a Arc<StorageHandle>, request: &'a AdminRequest, left: 
                 let told = task::blocking(move || local.shard.newest_on(day, &series)).await;
                 let told = told.map_err(|e| Status::unavailable(e.to_string()))?.map_err(|e| Status::unavailable(e.to_string()))?;
                 let series = told.into_iter().map(|(series, newest_ms)| SeriesNewest { series, newest_ms }).collect();
-                Ok(AdminReply { newest_ms, series, ha_election: None })
+                Ok(AdminReply { newest_ms, series, ..AdminReply::default() })
             }
             admin_request::Kind::FollowRemovals => {
                 let deadline = Instant::now() + left;
@@ -425,7 +436,12 @@ pub fn serve<'a>(node: &'a Arc<StorageHandle>, request: &'a AdminRequest, left: 
             }
             admin_request::Kind::HaElection => {
                 ready(node, &local, KnownMap::ANY, Instant::now() + left).await.map_err(|e| Status::unavailable(e.to_string()))?;
-                Ok(AdminReply { ha_election: local.shard.election(&request.ha_cluster), ..AdminReply::default() })
+                let has_ha_turn = match &request.ha_filler {
+                    Some(_) if !local.group.is_leader() => return Err(Status::unavailable("the replica is not the leader")),
+                    Some(replica) => local.ha_turns.take(Instant::now(), &request.ha_cluster, replica),
+                    None => false,
+                };
+                Ok(AdminReply { ha_election: local.shard.election(&request.ha_cluster), has_ha_turn, ..AdminReply::default() })
             }
         }
     })

@@ -33,6 +33,10 @@ impl InheritedElection {
         &self.0.replica
     }
 
+    pub(crate) fn spans(&self) -> &Spans {
+        &self.0.spans
+    }
+
     /// Whether the replicas that were elected so far have come near the sample time `t`. `timeout_ms` is the user's failover timeout.
     pub(crate) fn has_come_near(&self, t: Timestamp, timeout_ms: Option<u32>) -> bool {
         let timeout_ms = self.0.timeout_ms(Failover::new(RulesVersion::NEWEST, timeout_ms));
@@ -89,7 +93,7 @@ impl Elections {
             return;
         };
         let skipped_ms = skipped_ms(own.timeout_ms(self.failover));
-        other.spans.0.iter().for_each(|span| own.spans.add(*span, skipped_ms));
+        own.spans.add(&other.spans.0, skipped_ms);
         other.spans.clone_from(&own.spans);
         let is_current = other.tenure.behind_since_ms.is_none() && !other.is_silent(now_ms, self.failover);
         let is_overtaken = version >= RulesVersion::V7 && is_current && own.tenure.has_stayed_behind(now_ms);

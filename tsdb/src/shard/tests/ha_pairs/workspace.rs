@@ -5,11 +5,13 @@ use crate::entry::Twin;
 use crate::resolve::PartError;
 use crate::shard::{UnmatchedExample, stored};
 use crate::state::{covering, shard_of};
+use model::replicas::cluster_of_operator_shard;
 
 pub(super) struct HaWorkspace {
     pub(super) shards: Vec<Arc<Shard>>,
     generations: Vec<Generation>,
     next_index: u64,
+    last_parts: Vec<(Arc<Shard>, Bytes)>,
     _db: Db,
     _folder: tempfile::TempDir,
 }
@@ -39,7 +41,7 @@ impl HaWorkspace {
             Shard::open(db.create_shard(identity).unwrap(), config()).unwrap()
         };
         let shards = (0..all.iter().map(|one| one.shards).max().unwrap()).map(open).collect();
-        let mut workspace = Self { shards, generations, next_index: 0, _db: db, _folder: folder };
+        let mut workspace = Self { shards, generations, next_index: 0, last_parts: Vec::new(), _db: db, _folder: folder };
         workspace.apply_to_all(&entry::enable_version(version));
         workspace.apply_to_all(&entry::open(KEY, &workspace.generations));
         workspace
@@ -63,7 +65,9 @@ impl HaWorkspace {
         for labels in numbers.into_iter().map(series) {
             parts.entry(shard_of(&generation, hash::placement_hash(&labels, KEY)).unwrap()).or_default().push(labels);
         }
-        let origin = Origin::Twin(Twin { cluster: "eu", replica });
+        let cluster = cluster_of_operator_shard("eu", replica);
+        let origin = Origin::Twin(Twin { cluster: cluster.as_deref().unwrap_or("eu"), replica });
+        self.last_parts.clear();
         let mut accepted = 0;
         for (id, all) in parts {
             let shard = Arc::clone(&self.shards[id.0 as usize]);
@@ -78,6 +82,7 @@ impl HaWorkspace {
             let verdict = self.apply(&shard, &builder.finish()).parts.remove(0);
             assert_eq!((verdict.accepted + verdict.unchanged + verdict.deduplicated) as usize, all.len(), "{verdict:?}");
             accepted += verdict.accepted;
+            self.last_parts.push((shard, labelled));
         }
         self.shards.iter().for_each(|shard| shard.sweep_unmatched(now_ms));
         accepted
@@ -92,12 +97,12 @@ impl HaWorkspace {
         }
     }
 
-    /// Lets each shard in which `replica` is a standby follow the first shard, as its leader does after a write of it.
+    /// Lets each shard of the last write follow the first shard, as its leader does.
     pub(super) fn follow_first_shard(&mut self, replica: &str, now_ms: i64) {
         let Some(election) = self.shards[0].election("eu") else { return };
         let twin = Twin { cluster: "eu", replica };
-        for shard in self.shards.clone() {
-            if let Some(entry) = shard.follow_entry(now_ms, "eu", &election).filter(|_| shard.may_follow(now_ms, twin, &[])) {
+        for (shard, rows) in std::mem::take(&mut self.last_parts) {
+            if let Some(entry) = shard.follow_entry(now_ms, twin, &rows, &election).filter(|_| shard.may_follow(now_ms, twin, &rows)) {
                 self.apply(&shard, &entry);
             }
         }
