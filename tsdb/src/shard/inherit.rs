@@ -115,7 +115,7 @@ impl Shard {
                 || spans.is_some_and(may_take_over)
                 || self.has_sample_in_gap(now_ms, twin.cluster, rows)
         };
-        let is_open = || self.told.is_election_vacant(applied_ms, twin.cluster) || is_in_doubt();
+        let is_open = || self.told.may_win_election(applied_ms, twin) || is_in_doubt();
         self.rules_version() >= RulesVersion::V7 && (rows.is_empty() || (is_open() && self.names_replica(twin, rows)))
     }
 

@@ -52,7 +52,7 @@ pub(super) struct Written {
     pub(super) verdict: PartVerdict,
     /// The shortest distance between an appended sample and the one before it in its series.
     pub(super) shortest_distance_ms: Option<i64>,
-    /// The newest sample written.
+    /// The newest sample that was written, or offered to a series of another HA replica. That shows the progress of the sender too.
     pub(super) newest_ms: Option<Timestamp>,
     /// The times between the spans of an election that an HA standby has stored, in series that name it.
     pub(super) filled_ms: Vec<Timestamp>,
@@ -79,6 +79,8 @@ pub(super) struct Writer<'a> {
     ha_spans: Option<Spans>,
     /// The newest sample that the series had when it was last offered one of an HA replica.
     ha_previous_ms: Option<Timestamp>,
+    /// The newest sample that was offered to a series of another HA replica.
+    ha_reached_ms: Option<Timestamp>,
     /// See [`Written::filled_ms`].
     filled_ms: Vec<Timestamp>,
     gap_change: Option<GapChange>,
@@ -114,6 +116,7 @@ impl<'a> Writer<'a> {
             ha: None,
             ha_spans: None,
             ha_previous_ms: None,
+            ha_reached_ms: None,
             filled_ms: Vec::new(),
             gap_change: None,
             is_scrape: false,
@@ -212,7 +215,7 @@ impl<'a> Writer<'a> {
         Ok(Written {
             verdict: self.verdict,
             shortest_distance_ms,
-            newest_ms: self.written.map(|(_, last_ms)| last_ms),
+            newest_ms: self.written.map(|(_, last_ms)| last_ms).max(self.ha_reached_ms),
             filled_ms: self.filled_ms,
         })
     }

@@ -187,6 +187,19 @@ fn c10_a_series_that_its_operator_shard_has_ended_passes_to_another_at_once() {
 }
 
 #[test]
+fn c10_a_replica_whose_series_another_operator_shard_writes_is_not_behind() {
+    for (writer, pair) in [("k8s-shard-1-0", ["k8s-0", "k8s-1"]), ("k8s-0", ["k8s-shard-1-0", "k8s-shard-1-1"])] {
+        let mut workspace = HaWorkspace::new(RulesVersion::V7, &[]);
+        workspace.apply_to_all(&entry::set_ha_keep_unmatched(true));
+        let cluster = model::replicas::cluster_of_operator_shard("eu", pair[0]).unwrap_or("eu".into());
+        for n in 0..16 {
+            assert_eq!([writer, pair[0], pair[1]].map(|replica| workspace.scrape(replica, n * SCRAPE, 0..1)), [1, 0, 0]);
+            assert_eq!(workspace.shards[0].told.elected_replica(&cluster).as_deref(), Some(pair[0]), "scrape {n}");
+        }
+    }
+}
+
+#[test]
 fn the_entries_for_ha_replicas_are_frozen_and_checked() {
     assert_eq!(entry::set_ha_keep_unmatched(true)[..], [2, 27, 1]);
     let mut workspace = HaWorkspace::new(RulesVersion::V5, &[]);

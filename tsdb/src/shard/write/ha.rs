@@ -140,6 +140,9 @@ impl Writer<'_> {
         let (owner, rival_claim) = sender.owner(state, series.sid);
         let newest_ms = newest.map(|(newest_ms, _)| newest_ms);
         self.ha_previous_ms = newest_ms;
+        if owner == SeriesOwner::Other && state.rules_version >= RulesVersion::V7 {
+            self.ha_reached_ms = self.ha_reached_ms.max(Some(t.min(state.time_ms)));
+        }
         let offer = SeriesOffer { head, slot, sid: series.sid, placement: series.placement, owner, newest, sample };
         // A shard of the Operator keeps a series until it ends it, or its next sample is overdue.
         let has_ended = newest.is_some_and(|(_, content)| content.is_some_and(Content::is_stale));
