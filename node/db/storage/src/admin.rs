@@ -9,6 +9,7 @@ use bytes::Bytes;
 use cluster::meta_client::{MetaError, newest};
 use cluster::peers::{header, request};
 use futures::future::{BoxFuture, join_all, try_join_all};
+use meta::state::WorkspaceRecord;
 use model::planted::{self, Bug};
 use model::time::format_time;
 use model::{Matcher, ShardId, StoreId, Timestamp};
@@ -228,13 +229,28 @@ async fn ask_leader(
 /// # Errors
 /// See [`AdminError`]: one that does not answer fails the call.
 pub async fn newest_sample(node: &Arc<StorageHandle>, workspace: &str) -> Result<Timestamp, AdminError> {
+    let replies = sample_bounds(node, workspace, WorkspaceRecord::current_shards).await?;
+    Ok(replies.into_iter().filter_map(|reply| reply.newest_ms).max().unwrap_or(Timestamp::MIN))
+}
+
+/// The lowest [`tsdb::Shard::oldest_held_ms`] in the oldest generation of a workspace, behind read barriers.
+///
+/// # Errors
+/// As [`newest_sample`].
+pub async fn oldest_sample(node: &Arc<StorageHandle>, workspace: &str) -> Result<Option<Timestamp>, AdminError> {
+    let replies = sample_bounds(node, workspace, WorkspaceRecord::oldest_shards).await?;
+    Ok(replies.into_iter().filter_map(|reply| reply.oldest_ms).min())
+}
+
+async fn sample_bounds(
+    node: &Arc<StorageHandle>,
+    workspace: &str,
+    shards_of: fn(&WorkspaceRecord) -> &[u64],
+) -> Result<Vec<AdminReply>, AdminError> {
     let known = node.cluster().meta().workspace(workspace).ok_or(AdminError::NoWorkspace)?;
-    let known_revision = known.record.decided_rev;
-    let kind = admin_request::Kind::NewestSample;
-    let asked = Asked::new(workspace, known_revision, kind);
+    let asked = Asked::new(workspace, known.record.decided_rev, admin_request::Kind::NewestSample);
     let deadline = Instant::now() + BARRIER_BUDGET;
-    let answers = known.record.current_shards().iter().map(|shard| ask_until(node, &asked, ShardId(*shard), deadline));
-    Ok(try_join_all(answers).await?.into_iter().filter_map(|reply| reply.newest_ms).max().unwrap_or(Timestamp::MIN))
+    try_join_all(shards_of(&known.record).iter().map(|shard| ask_until(node, &asked, ShardId(*shard), deadline))).await
 }
 
 /// Returns [`tsdb::Shard::election`] of a shard, behind a read barrier.
@@ -404,13 +420,13 @@ pub fn serve<'a>(node: &'a Arc<StorageHandle>, request: &'a AdminRequest, left: 
                 ready(node, &local, KnownMap::ANY, deadline).await.map_err(|e| Status::unavailable(e.to_string()))?;
                 let newest_ms = local.shard.newest_sample_ms();
                 let Some(day) = Day::of(request.start_ms).filter(|_| !request.series.is_empty()) else {
-                    return Ok(AdminReply { newest_ms, ..AdminReply::default() });
+                    return Ok(AdminReply { newest_ms, oldest_ms: local.shard.oldest_held_ms(), ..AdminReply::default() });
                 };
                 let series = request.series.clone();
                 let told = task::blocking(move || local.shard.newest_on(day, &series)).await;
                 let told = told.map_err(|e| Status::unavailable(e.to_string()))?.map_err(|e| Status::unavailable(e.to_string()))?;
                 let series = told.into_iter().map(|(series, newest_ms)| SeriesNewest { series, newest_ms }).collect();
-                Ok(AdminReply { newest_ms, series, ha_election: None })
+                Ok(AdminReply { newest_ms, series, ..AdminReply::default() })
             }
             admin_request::Kind::FollowRemovals => {
                 let deadline = Instant::now() + left;
