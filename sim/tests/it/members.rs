@@ -232,8 +232,7 @@ fn measure_disks(nodes: &[Node<'_>], sizes: &[u64]) -> Vec<u64> {
     let measure = |node: Node<'_>, size_bytes: u64| {
         node.inspect(|node| {
             let used_bytes: u64 = node.storage().shards().all().iter().map(|local| local.shard.stored_bytes()).sum();
-            node.cluster().disk_state().set_size_bytes(size_bytes);
-            node.cluster().disk_state().record(size_bytes.saturating_sub(used_bytes), 0);
+            node.cluster().disk_state().set_usage(cluster::disk::DiskUsage { size_bytes, used_bytes });
             used_bytes
         })
     };

@@ -3,6 +3,7 @@
 use crate::ClusterHandle;
 use meta::disk::DiskReport;
 use model::{ShardId, StoreId};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -18,6 +19,15 @@ pub fn usable_bytes(free_bytes: u64, free_inodes: Option<u64>, reserve_bytes: u6
     scarce.map_or(free_bytes, |inodes| free_bytes.min(reserve_bytes.saturating_mul(inodes) / RESERVE_INODES))
 }
 
+/// How full a disk is, as `df` counts it. Both are 0 if the disk is not watched.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DiskUsage {
+    /// The bytes that are used or available.
+    pub size_bytes: u64,
+    /// The bytes that are used.
+    pub used_bytes: u64,
+}
+
 /// The free space of the data disk.
 #[derive(Debug)]
 pub struct DiskState {
@@ -25,8 +35,7 @@ pub struct DiskState {
     is_full: AtomicBool,
     /// Free bytes of the disk, as measured last; none yet if [`u64::MAX`].
     free_bytes: AtomicU64,
-    /// The bytes that are used or free, or 0 if they have not been measured.
-    size_bytes: AtomicU64,
+    usage: Mutex<DiskUsage>,
     /// Set while the free bytes are lowered for a lack of inodes.
     lacks_inodes: AtomicBool,
     /// Set while half of the reserve is spent too: what leaders elsewhere append is refused as well. What was proposed before disks were
@@ -47,7 +56,7 @@ impl DiskState {
         Self {
             is_full: AtomicBool::new(false),
             free_bytes: AtomicU64::new(u64::MAX),
-            size_bytes: AtomicU64::new(0),
+            usage: Mutex::default(),
             lacks_inodes: AtomicBool::new(false),
             reserve_spent,
         }
@@ -64,15 +73,15 @@ impl DiskState {
         is_full != self.is_full.swap(is_full, Ordering::Relaxed)
     }
 
-    /// Records the size of the disk.
-    pub fn set_size_bytes(&self, size_bytes: u64) {
-        self.size_bytes.store(size_bytes, Ordering::Relaxed);
+    /// Records how full the disk is.
+    pub fn set_usage(&self, usage: DiskUsage) {
+        *self.usage.lock() = usage;
     }
 
-    /// Returns the size of the disk, or 0 if it is unknown.
+    /// Returns how full the disk is.
     #[must_use]
-    pub fn size_bytes(&self) -> u64 {
-        self.size_bytes.load(Ordering::Relaxed)
+    pub fn usage(&self) -> DiskUsage {
+        *self.usage.lock()
     }
 
     /// Records whether the next measurement is lowered for a lack of inodes.

@@ -121,8 +121,7 @@ impl Loads {
     pub(crate) fn note_disks(&mut self, state: &MetaState, replies: &[(StoreId, LoadsReply)], at: Duration) {
         let held = current_costs(state, |shard| Cost { work: 0.0, bytes: self.shards.get(&shard).map_or(0, |known| known.bytes) });
         for (store, reply) in replies.iter().filter(|(_, reply)| reply.disk_size_bytes > 0) {
-            let used_bytes = reply.disk_size_bytes.saturating_sub(reply.disk_free_bytes);
-            let other_bytes = used_bytes as f64 - held.get(&store.0).map_or(0.0, |cost| cost.bytes as f64);
+            let other_bytes = reply.disk_used_bytes as f64 - held.get(&store.0).map_or(0.0, |cost| cost.bytes as f64);
             self.disks.entry(store.0).or_default().record(Disk { size_bytes: reply.disk_size_bytes as f64, other_bytes }, at);
         }
         self.disks.retain(|store, _| state.stores.contains_key(store));
@@ -260,12 +259,13 @@ pub fn own(node: &PlacementHandle) -> LoadsReply {
         let status = node.cluster().groups().group(ShardId(record.shard))?.status();
         status.is_leader.then(|| ShardLoad { shard: record.shard, term: status.term, ..ShardLoad::default() })
     });
+    let disk = node.cluster().disk_state().usage();
     LoadsReply {
         shards: node.storage().shards().all().into_iter().filter_map(load).chain(control_groups).collect(),
         meta_term: meta_term.unwrap_or(0),
         seen,
-        disk_size_bytes: node.cluster().disk_state().size_bytes(),
-        disk_free_bytes: node.cluster().disk_state().free_bytes(),
+        disk_size_bytes: disk.size_bytes,
+        disk_used_bytes: disk.used_bytes,
     }
 }
 
