@@ -2,7 +2,6 @@
 
 mod canary;
 mod full;
-mod minority;
 mod reads;
 mod routes;
 mod scrapes;
