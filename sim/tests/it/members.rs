@@ -252,10 +252,13 @@ fn replicas_leave_a_crowded_disk_and_do_not_return_after_a_restart() {
         let is_stored = |used: &Vec<u64>| used.iter().sum::<u64>() > 3 * 400 * 100 * 7;
         cluster.eventually("the samples are in parts", 5 * TIMEOUT, async || Some(measure_disks(&nodes, &[0; 4])).filter(is_stored)).await;
         wait_placement(nodes[0], "no replica moves", |_| true).await;
-        // The first disk is 80 % full, the others 20 %, and all together 25 %.
+        // The first disk is 80 % full, and the others are four times as large.
         let used = measure_disks(&nodes, &[0; 4]);
         let sizes = [used[0] * 5 / 4, used[0] * 5, used[0] * 5, used[0] * 5];
-        let is_relieved = || measure_disks(&nodes, &sizes)[0] < sizes[0] * 35 / 100;
+        let is_relieved = || {
+            let used = measure_disks(&nodes, &sizes);
+            used[0] as f64 / sizes[0] as f64 <= used.iter().sum::<u64>() as f64 / sizes.iter().sum::<u64>() as f64 + 0.1
+        };
         cluster.eventually("the first disk is relieved", 2 * TIMEOUT, async || is_relieved().then_some(())).await;
         assert!(measure_disks(&nodes, &sizes)[0] > 0, "no more leaves it than must");
 
