@@ -1,6 +1,7 @@
 //! HA replicas that lag, meet a resharding, or send different series (`invariants.md` C10).
 
 mod generated;
+mod one_sided;
 mod workspace;
 
 use super::*;

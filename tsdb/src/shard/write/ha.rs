@@ -20,7 +20,7 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::shard) enum HaRole {
     Elected,
-    /// Only the series that it owns take its samples.
+    /// Only the series that it owns take its samples, and those that the elected replica is known to lack.
     Standby,
     /// A standby whose part has only the rows that the leader has found unmatched. It becomes their owner.
     Claiming,
@@ -112,6 +112,14 @@ impl Writer<'_> {
             && labels().is_some_and(|labels| HaReplica::is_named_in(&labels, sender.replica, state.map.placement_key))
     }
 
+    /// Whether a standby may claim a series that [`ElectionTimes::lacks`], with a sample at `t`.
+    fn may_claim(&self, state: &Replicated, placement: u64, t: Timestamp, labels: impl FnOnce() -> Option<Labels>) -> bool {
+        let Some(sender) = self.ha.filter(|_| state.rules_version >= RulesVersion::V7 && state.kept.is_enabled()) else { return false };
+        // The elected replica probably sends such a series too, with its own name.
+        let is_unnamed = |labels: Labels| !HaReplica::is_named_in(&labels, sender.replica, state.map.placement_key);
+        !self.is_near_other_shard(state, sender, placement, t) && labels().is_some_and(is_unnamed)
+    }
+
     /// Whether all rows of the part are meant to be stored.
     #[inline]
     pub(super) fn takes_rows(&self) -> bool {
@@ -167,6 +175,13 @@ impl Writer<'_> {
                 return Ok(self.count_deduplicated(true, sample.content));
             }
         }
+        // A successor with a backlog writes samples from before it took over, but each series that it writes gets a gap.
+        let is_lacking = || {
+            sender.times.lacks(newest_ms, t)
+                && sender.handover.is_some_and(|at| !state.handovers.0[at].gaps.contains_key(&series.sid))
+                && !sender.conflicts(newest, sample)
+                && self.may_claim(state, series.placement, t, || Some(self.shard.labels_of_series(series)))
+        };
         let is_covered = match (owner, sender.role) {
             // The series is about to move, and its next shard may take another replica.
             (_, HaRole::Standby | HaRole::Claiming)
@@ -181,6 +196,7 @@ impl Writer<'_> {
                 let newest = newest.map(|(newest_ms, content)| (newest_ms, content.filter(|_| newest_ms <= failover_ms)));
                 sender.conflicts(newest, sample) || self.is_covered_elsewhere(state, series.placement, t)
             }),
+            (SeriesOwner::Elected, HaRole::Standby | HaRole::Claiming) if is_lacking() => false,
             (_, HaRole::Standby) => true,
             // Another replica may have written the series since the leader looked.
             (_, HaRole::Claiming) => newest.is_some_and(|(newest_ms, _)| t < newest_ms.saturating_add(sender.times.timeout_ms)),
@@ -193,7 +209,13 @@ impl Writer<'_> {
         let Some(sender) = self.ha else { return false };
         let t = sample.timestamp_ms;
         self.ha_previous_ms = None;
-        let is_covered = self.repeats(state, t, None, || labels_of(created.labels).ok())
+        let labels = || labels_of(created.labels).ok();
+        let claims = sender.role == HaRole::Standby
+            && !sender.precedes_handover(state, t)
+            && sender.times.lacks(None, t)
+            && self.may_claim(state, created.placement, t, labels);
+        let sender = if claims { HaSender { role: HaRole::Claiming, ..sender } } else { sender };
+        let is_covered = self.repeats(state, t, None, labels)
             || !self.may_begin_series(state, sender, created.placement, t)
             || self.is_covered_elsewhere(state, created.placement, t);
         self.count_deduplicated(is_covered, sample.content)
