@@ -9,6 +9,8 @@ const OPERATOR_PAIR: [&str; 2] = ["k8s-shard-1-0", "k8s-shard-1-1"];
 /// The replicas have the names of the `instance` of series [`NAMED`] and the one after it.
 const NAMED_PAIR: [&str; 2] = ["host-3", "host-4"];
 const INTERVAL_S: i64 = 10;
+/// The failover timeout and one scrape.
+const RECOGNIZED_S: i64 = 40;
 /// Both replicas send this series.
 const BOTH: u32 = 0;
 /// Only the first replica sends this series.
@@ -77,7 +79,11 @@ impl Outage {
         let stored_s = |number| -> Vec<i64> { workspace.samples(number).iter().map(|sample| (sample.timestamp_ms - T0) / 1000).collect() };
         for number in [STEADY, BRIEF] {
             let sent_s: Vec<i64> = seconds.clone().filter(|second| self.scraped(0, *second).iter().any(|row| row.0 == number)).collect();
-            assert_eq!(stored_s(number), sent_s, "series {number} of {self:?}");
+            // After a restart, a series cannot be told from one with a long interval, and must be recognized as unmatched.
+            let restart_s = self.cut_off_s[0].end;
+            let is_due = |second: &i64| !self.is_down || !(restart_s..restart_s + RECOGNIZED_S).contains(second);
+            let [due_stored_s, due_s] = [stored_s(number), sent_s].map(|all| all.into_iter().filter(is_due).collect::<Vec<_>>());
+            assert_eq!(due_stored_s, due_s, "series {number} of {self:?}");
         }
         let senders: Vec<bool> = stored_s(BOTH).iter().map(|second| second % INTERVAL_S == 0).collect();
         assert!(senders.windows(2).filter(|pair| pair[0] != pair[1]).count() <= 1, "{:?} of {self:?}", stored_s(BOTH));
