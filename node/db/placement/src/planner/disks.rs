@@ -69,9 +69,13 @@ impl<'a> Fills<'a> {
         self.state.stores.get(&store)?.pressure
     }
 
+    /// A disk that has been crowded does not even take small replicas, because their logs take space too.
     pub(super) fn is_too_full_to_receive(&self, store: u64, bytes: u64) -> bool {
-        self.excess_bytes(store, bytes, RECEIVING_MARGIN) > 0.0
-            && (self.pressure(store).is_some() || self.is_above(store, bytes, RECEIVING_FILL))
+        match self.pressure(store) {
+            Some(DiskPressure::Crowded) => true,
+            Some(DiskPressure::Relieved) => self.is_above(store, bytes, self.mean + RECEIVING_MARGIN),
+            None => self.excess_bytes(store, bytes, RECEIVING_MARGIN) > 0.0 && self.is_above(store, bytes, RECEIVING_FILL),
+        }
     }
 }
 

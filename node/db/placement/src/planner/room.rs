@@ -136,8 +136,7 @@ impl<'a> Room<'a> {
 
     /// Whether a replica of a shard would bring the disk of a store close to needing relief.
     pub(super) fn would_crowd(&self, shard: u64, store: u64) -> bool {
-        let bytes = self.seen.cost(shard).bytes;
-        bytes > 0 && self.fills.is_too_full_to_receive(store, self.held(store).bytes + bytes)
+        self.fills.is_too_full_to_receive(store, self.held(store).bytes + self.seen.cost(shard).bytes)
     }
 
     /// Chooses up to `count` stores for replicas of a shard beside those of `beside`. Of the stores that are equally good for its zones,

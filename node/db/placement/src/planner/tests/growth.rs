@@ -225,6 +225,19 @@ fn a_disk_that_other_files_fill_keeps_and_gets_its_share_of_small_replicas() {
 }
 
 #[test]
+fn a_crowded_disk_receives_no_replica_however_small() {
+    let mut model = with_one_small_disk(100.0);
+    let mut sizes = [0, TB as u64 / 100, TB as u64].into_iter().cycle();
+    model.set_costs(|cost| Cost { bytes: sizes.next().unwrap(), ..cost });
+    model.seen.disks.get_mut(&1).unwrap().other_bytes = 70.0 * TB;
+    let before = model.state.clone();
+    model.settle();
+    let is_held = |state: &MetaState, shard: &u64| stores_of(&state.shards[shard]).contains(&1);
+    assert!(model.held(1).work < 0.8 * model.held(2).work, "by the load alone, replicas would come");
+    assert!(before.shards.keys().all(|shard| is_held(&before, shard) || !is_held(&model.state, shard)));
+}
+
+#[test]
 fn free_space_counts_the_copies_under_way() {
     let mut model = Model::new(4, 1, 16);
     model.add_stores(1, 1);
