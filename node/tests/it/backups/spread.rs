@@ -27,6 +27,9 @@ async fn c8_the_history_of_default_spreads_and_what_senders_have_written_counts_
     let original = BackupCluster::start(1, &[folder_flag(&store), "--cluster.initial-shards=4".to_owned()]);
     original.operator.import_history("default").await;
     original.operator.write_minutes(end_ms, 5..30).await;
+    // The history keeps its four shards.
+    original.operator.ctl("scale default --shards 2").unwrap();
+    eventually("the workspace has shrunk", || (original.operator.generations("default").len() == 2).then_some(()));
     original.operator.job("create");
     original.operator.write_minutes(end_ms, 0..5).await;
     let mut expected = original.operator.contents("default").await;

@@ -85,7 +85,7 @@ impl Restoration<'_> {
         let service = &mut record.service;
         let (rules, alert_manager) = (std::mem::take(&mut service.rules), service.alert_manager.take());
         (service.missing_range, service.are_rules_paused) = (target.range, is_paused);
-        let shards = record.current_shards().len() as u32;
+        let shards = super::shards::most_shards(&record);
         self.attempt.change(BackupCommand::PutWorkspace { record, shards }).await?;
         let mut definitions: Vec<_> = rules.into_iter().map(|(name, definition)| (Some(name), definition)).collect();
         definitions.extend(alert_manager.map(|definition| (None, definition)));

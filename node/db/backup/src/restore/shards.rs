@@ -20,7 +20,7 @@ const DECIDE_WITHIN_MS: i64 = 30_000;
 impl Restoration<'_> {
     /// Reshards for the samples to come, and then for those of the backup, which so go to the same shards.
     pub(super) async fn reshard(&self, target: &Target) -> Result<()> {
-        let shards = self.parameters.shards.max(target.settings.record.current_shards().len() as u32);
+        let shards = self.parameters.shards.max(most_shards(&target.settings.record));
         if self.decided(&target.id).await?.current_shards().len() < shards as usize {
             let begun = Box::pin(scaler::begin(self.attempt.node.ingest.limits(), &target.id, shards, ScaleReason::Asked)).await;
             if let MetaResponse::Full { reason, .. } | MetaResponse::Conflict { reason, .. } = begun.map_err(BackupError::unavailable)? {
@@ -72,6 +72,11 @@ impl Restoration<'_> {
             meta = Some(changes.newest()).filter(|seen| seen.revision > meta.revision).unwrap_or(meta);
         }
     }
+}
+
+/// Returns the shards of the largest generation. A workspace that has gone quiet shrinks, but its history needs as many as before.
+pub(super) fn most_shards(workspace: &WorkspaceRecord) -> u32 {
+    workspace.generations.iter().map(|generation| generation.shards.len() as u32).max().unwrap_or(0)
 }
 
 /// Whether the history has `shards` shards, or as many as there was room for.
