@@ -28,7 +28,7 @@ class SeededTest:
     seeds: list[int]
 
     def __str__(self) -> str:
-        is_range = len(self.seeds) > 2 and self.seeds == list(range(self.seeds[0], self.seeds[-1] + 1))
+        is_range = len(self.seeds) > 2 and all(seed == self.seeds[0] + index for index, seed in enumerate(self.seeds))
         return f"{self.test} with seeds " + (f"{self.seeds[0]} to {self.seeds[-1]}" if is_range else ", ".join(map(str, self.seeds)))
 
 
