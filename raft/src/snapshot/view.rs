@@ -43,8 +43,6 @@ struct Places {
 pub(crate) struct SnapshotView {
     /// What it holds.
     pub(crate) durable: Durable,
-    /// See [`SnapshotSource::bytes`].
-    pub(crate) bytes: u64,
     /// See [`SnapshotView::number`]; zero before it is given.
     number: AtomicU64,
     places: Mutex<Places>,
@@ -58,11 +56,10 @@ impl fmt::Debug for SnapshotView {
 
 impl SnapshotView {
     pub(crate) fn new(source: Box<dyn SnapshotSource>) -> Arc<Self> {
-        let (durable, bytes) = (source.meta(), source.bytes());
+        let durable = source.meta();
         let start = Place { source, passed: SnapshotTrailer::default() };
         Arc::new(Self {
             durable,
-            bytes,
             number: AtomicU64::new(0),
             places: Mutex::new(Places { start, noted: Vec::new(), stride: STRIDE, resumed: None }),
         })
