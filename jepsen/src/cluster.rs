@@ -117,6 +117,8 @@ pub struct Cluster {
     processes: Vec<Mutex<Process>>,
     setup: Setup,
     specs: Vec<NodeSpec>,
+    /// So many nodes bootstrap the cluster. The others join it.
+    pub initial_nodes: usize,
     /// Nodes whose end would be right: what they stand on is broken.
     excused: Vec<AtomicBool>,
     excused_ends: Vec<AtomicU64>,
@@ -173,6 +175,7 @@ impl Cluster {
         }
         Ok(Self {
             processes,
+            initial_nodes: setup.nodes,
             setup,
             specs,
             clock_library,

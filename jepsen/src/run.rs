@@ -251,10 +251,20 @@ pub async fn run(options: Options) -> Result<Report, RunError> {
 /// # Errors
 /// If it cannot be set up or does not come up.
 pub async fn local(setup: Setup) -> Result<Cluster, RunError> {
+    local_with_spares(setup, 0).await
+}
+
+/// As [`local`], with further nodes that are not started. Each joins when it is.
+///
+/// # Errors
+/// See [`local`].
+pub async fn local_with_spares(setup: Setup, spares: usize) -> Result<Cluster, RunError> {
     std::fs::create_dir_all(&setup.out).map_err(|source| RunError::File { path: setup.out.clone(), source })?;
-    let cluster = Cluster::prepare(Setup { direct: true, ..setup }).await?;
+    let nodes = setup.nodes;
+    let mut cluster = Cluster::prepare(Setup { direct: true, nodes: nodes + spares, ..setup }).await?;
+    cluster.initial_nodes = nodes;
     start_all(&cluster).await?;
-    first_ready(&cluster, &Client::new(&cluster.addresses())?).await?;
+    first_ready(&cluster, &Client::new(&cluster.addresses()[..nodes])?).await?;
     Ok(cluster)
 }
 
@@ -428,7 +438,7 @@ async fn restart(cluster: &Cluster, shared: &Shared, stage: &str) -> Result<Opti
 }
 
 async fn start_all(cluster: &Cluster) -> Result<(), ClusterError> {
-    for node in 0..cluster.specs().len() {
+    for node in 0..cluster.initial_nodes {
         cluster.start(node).await?;
         cluster.resume(node).await;
     }

@@ -335,7 +335,7 @@ async fn start<H: Host>(
     let services = Services::new(database::open(config, host, identity, peers, heard, exposition, Arc::new(machines.clone()))?);
     let node = Arc::new(api_handle(&services, machines.clone()));
     scraper::file::load(node.scraper())?;
-    rpc.serve(NodeService::new(Arc::clone(&node)), node.cluster().groups().inbox());
+    rpc.serve(NodeService::new(Arc::clone(&node), Arc::clone(&services.backups)), node.cluster().groups().inbox());
     operator::refresh_peers(node.placement());
     database::open_meta(&services.db, heard.is_some()).await?;
     keys::restart::note_stored(node.storage());

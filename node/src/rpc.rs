@@ -1,6 +1,7 @@
 //! Answers requests of other nodes.
 
 use api::ApiHandle;
+use backup::BackupHandle;
 use cluster::{bootstrap, contents, meta_client, meta_sync};
 use db_client::Serve;
 use futures::StreamExt;
@@ -37,13 +38,14 @@ use tonic::{Request, Response, Status};
 #[derive(Clone, Debug)]
 pub struct NodeService {
     node: Arc<ApiHandle>,
+    backups: Arc<BackupHandle>,
 }
 
 impl NodeService {
     /// Serves for `node`.
     #[must_use]
-    pub fn new(node: Arc<ApiHandle>) -> Self {
-        Self { node }
+    pub fn new(node: Arc<ApiHandle>, backups: Arc<BackupHandle>) -> Self {
+        Self { node, backups }
     }
 
     /// As [`Self::identify`], and refuses a store that was declared lost, a second process of a store, and a binary that is too old.
@@ -281,6 +283,11 @@ impl NodeRpc for NodeService {
         Ok(Response::new(RulesReply { payload: storage::cold::serve(self.node.storage(), &request.get_ref().payload).await }))
     }
 
+    async fn restore(&self, request: Request<RulesRequest>) -> Result<Response<RulesReply>, Status> {
+        self.admit(&request, |request| request.header.as_ref())?;
+        Ok(Response::new(RulesReply { payload: backup::restore::serve(&self.backups, &request.get_ref().payload).await }))
+    }
+
     async fn recovery(&self, request: Request<RecoveryRequest>) -> Result<Response<RecoveryReply>, Status> {
         self.admit(&request, |request| request.header.as_ref())?;
         Ok(Response::new(RecoveryReply { survey: placement::recovery::serve(self.node.placement(), request.get_ref()).await? }))
@@ -420,6 +427,10 @@ impl NodeRpc for ProbeOnly {
     }
 
     async fn cold(&self, _: Request<RulesRequest>) -> Result<Response<RulesReply>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn restore(&self, _: Request<RulesRequest>) -> Result<Response<RulesReply>, Status> {
         Err(Status::unavailable(NOT_JOINED))
     }
 

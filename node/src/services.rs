@@ -1,6 +1,7 @@
 //! Builds the services, and connects them to the database and to each other.
 
 use alerting::alertmanager::silence::{Silence, SilenceError};
+use backup::restore::OpenBackup;
 use backup::{BackupHandle, SilencePage, Silences};
 use cluster::ClusterHandle;
 use cluster::duty::{self, Duty, Probe, Work};
@@ -34,6 +35,8 @@ pub struct Services {
     pub forward: Arc<ForwardHandle>,
     /// Cost control.
     pub cost: Arc<CostHandle>,
+    /// Backups and restores.
+    pub backups: Arc<BackupHandle>,
 }
 
 impl Services {
@@ -49,7 +52,9 @@ impl Services {
         let files = Arc::clone(&scraper);
         let forward = Arc::new(ForwardHandle::new(&db, fetcher, Box::new(move |workspace| scraper::file::destinations(&files, workspace))));
         let cost = Arc::new(CostHandle::new(&db, definitions(), groups(), groups()));
-        Self { db, rule_definitions, rules, scraper, forward, cost }
+        let (ingest, silences) = (Arc::clone(&db.ingest), Arc::new(Alertmanagers(groups())));
+        let backups = Arc::new(BackupHandle { ingest, documents: groups(), silences, open_backup: OpenBackup::default() });
+        Self { db, rule_definitions, rules, scraper, forward, cost, backups }
     }
 
     /// Starts the background tasks. `machines` are those with which the database was opened.
@@ -58,11 +63,7 @@ impl Services {
         let tasks = self.db.cluster.tasks();
         let rules = || Arc::clone(&self.rules);
         tasks.spawn("duties", duty::run(Arc::clone(&self.db.cluster), self.probes()));
-        let silences = Arc::new(Alertmanagers(rules()));
-        tasks.spawn(
-            "backups",
-            backup::jobs::run(Arc::new(BackupHandle { ingest: Arc::clone(&self.db.ingest), documents: rules(), silences })),
-        );
+        tasks.spawn("backups", backup::jobs::run(Arc::clone(&self.backups)));
         let cluster = Arc::clone(&self.db.cluster);
         let counted = machines.clone();
         self.rules.alert_pool().count_replicas(Box::new(move |visit| counted.visit(&cluster, visit)));

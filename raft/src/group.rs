@@ -12,7 +12,7 @@ mod status;
 mod transfers;
 mod watch;
 
-pub(crate) use checkpoint::{Kept, leave_behind, purge};
+pub(crate) use checkpoint::{Kept, copy_log_bytes, leave_behind, purge};
 pub(crate) use probes::Probes;
 pub use propose::Proposal;
 pub use recover::LogState;
@@ -293,6 +293,12 @@ impl Group {
     /// The group was closed, or openraft did not take note within ten seconds.
     pub fn checkpointed(&self, point: LogPoint) -> BoxFuture<'_, Result<(), WaitError>> {
         Box::pin(async move { checkpoint::checkpointed(&self.inner, point).await })
+    }
+
+    /// Whether this replica sends a snapshot, or keeps the log for a replica that has taken one. No other leader could go on with that.
+    #[must_use]
+    pub fn is_copying(&self) -> bool {
+        copy_log_bytes(&self.inner).is_some()
     }
 
     /// Purges the whole log up to a point that was told to [`Group::checkpointed`], for good: followers that lag have `patience` to catch up,

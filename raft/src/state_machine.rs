@@ -78,6 +78,11 @@ pub trait SnapshotSource: Send + 'static {
     /// Another reader of the same checkpoint, at the same place. Should its blocks not be the same, it is noticed: the transfer begins anew.
     fn fork(&self) -> Box<dyn SnapshotSource>;
 
+    /// Bytes of all blocks, roughly. Zero for a state that is always small.
+    fn bytes(&self) -> u64 {
+        0
+    }
+
     /// Bytes on disk that are there only because this checkpoint can still be read.
     fn replaced_bytes(&self) -> u64 {
         0

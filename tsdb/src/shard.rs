@@ -59,7 +59,7 @@ pub use digest::DigestCheck;
 pub use fence::{FenceState, MapState};
 pub(crate) use forget::IdLimit;
 pub use import::ImportMemory;
-pub use inherit::{ElectionSources, is_ahead_of_elected, is_backlog};
+pub use inherit::{ElectionSources, has_gap, is_ahead_of_elected, is_backlog};
 pub use integrity::{ScrubPlace, Scrubbed};
 pub use memory::SeriesMemory;
 pub use repair::{DayRepair, RepairPass, RepairSeries};

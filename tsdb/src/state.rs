@@ -26,7 +26,7 @@ pub(crate) use exemplars::{Exemplars, Stored, StoredExemplar};
 pub(crate) use handovers::{HandoverIndexes, Handovers, SeriesGap};
 pub(crate) use import_elections::ImportElections;
 pub(crate) use import_sources::{ImportSources, Minutes, Source as ImportSource, hour_of, minute_of};
-pub(crate) use kept::{KeptSeries, SeriesOwner};
+pub(crate) use kept::{KeptSeries, OperatorClaim, SeriesOwner};
 pub(crate) use lines::LineReader;
 pub(crate) use map::{ShardMap, covering, is_newer_than, is_on, places, shard_of};
 pub(crate) use meter::{Active, Meter};
@@ -121,6 +121,11 @@ pub(crate) struct Replicated {
 }
 
 impl Replicated {
+    /// Returns the further shard of the Prometheus Operator whose replicas stand for election in `cluster`.
+    pub(crate) fn operator_shard(&self, cluster: &str) -> Option<u32> {
+        model::replicas::operator_shard_of_cluster(cluster).filter(|_| self.rules_version >= RulesVersion::V7 && self.kept.is_enabled())
+    }
+
     /// Moves entry time; an entry stamped earlier than one before it takes that one's time.
     pub(crate) fn advance(&mut self, time_ms: Timestamp) {
         if self.rules_version >= RulesVersion::V6 {

@@ -4,6 +4,9 @@ use crate::hash::jump_hash;
 use crate::ids::ShardId;
 use crate::time::Timestamp;
 
+/// The number of the generation that a restore puts before the first one, for the time before the workspace's oldest sample.
+pub const HISTORY: u64 = 0;
+
 /// The shards that hold a workspace's samples from `from_ms` until the next generation begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Generation {

@@ -24,9 +24,21 @@ pub fn scrape_interval_ms(times: &[Timestamp]) -> Option<u64> {
 /// Returns the shard of the Prometheus Operator that a replica belongs to, as `2` for `prometheus-k8s-shard-2-0`. The pods of the first
 /// shard name none. Different shards scrape different targets, although they share their external labels.
 #[must_use]
-pub fn operator_shard(replica: &str) -> Option<&str> {
+pub fn operator_shard(replica: &str) -> Option<u32> {
     let (shard, ordinal) = replica.rsplit_once("-shard-")?.1.split_once('-')?;
-    [shard, ordinal].iter().all(|number| number.parse::<u32>().is_ok()).then_some(shard)
+    ordinal.parse::<u32>().and(shard.parse()).ok()
+}
+
+/// Returns the HA cluster in which a replica stands for election, if it belongs to an [`operator_shard`].
+#[must_use]
+pub fn cluster_of_operator_shard(cluster: &str, replica: &str) -> Option<String> {
+    operator_shard(replica).map(|shard| format!("{cluster}/shard-{shard}"))
+}
+
+/// Returns the shard in a result of [`cluster_of_operator_shard`].
+#[must_use]
+pub fn operator_shard_of_cluster(cluster: &str) -> Option<u32> {
+    cluster.rsplit_once("/shard-")?.1.parse().ok()
 }
 
 /// Whether any label of a series has the name of its replica. The other replica may then send the same target as another series.
@@ -42,7 +54,9 @@ mod tests {
     #[test]
     fn only_the_pods_of_further_shards_name_an_operator_shard() {
         let names = ["prometheus-k8s-shard-12-0", "prom-agent-a-shard-1-shard-2-1", "prometheus-k8s-0", "eu-shard-a-0", "x-shard-1"];
-        assert_eq!(names.map(operator_shard), [Some("12"), Some("2"), None, None, None]);
+        assert_eq!(names.map(operator_shard), [Some(12), Some(2), None, None, None]);
+        let of_cluster = |name| operator_shard_of_cluster(&cluster_of_operator_shard("eu", name)?);
+        assert_eq!(names.map(of_cluster), names.map(operator_shard));
     }
 
     #[test]

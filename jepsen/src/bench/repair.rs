@@ -1,4 +1,4 @@
-//! Measures how long the cluster takes to replace the replicas of a dead node, and how much that slows writes.
+//! Measures how long the cluster takes to replace the replicas of a dead node or to fill new nodes, and how much that slows writes.
 //!
 //! A repair must leave room for writes: each node limits what it sends, and no write fails or waits for a copy. Both bounds follow from
 //! the transfer rate. The growth of the latency has a bound only if the copies of other nodes do not take a node's core.
@@ -13,6 +13,7 @@ use crate::cluster::Setup;
 use crate::run::{self, RunError};
 use model::clock::{Clock, SystemClock};
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -43,6 +44,8 @@ const SETTLE: Duration = Duration::from_secs(20);
 /// Long enough for the new leaders to be elected and reported.
 const REPLACE_AFTER: Duration = Duration::from_secs(15);
 const REPAIR_MAX: Duration = Duration::from_secs(1800);
+/// A cluster is balanced once no replica has moved for so long.
+const STILL: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(200);
 
@@ -55,6 +58,8 @@ pub struct Plan {
     pub time: Duration,
     /// Bytes that each node stores, roughly.
     pub node_bytes: u64,
+    /// Whether the cluster is doubled, instead of losing a node.
+    pub grows: bool,
 }
 
 /// The snapshots of a repair.
@@ -79,7 +84,7 @@ struct Writes {
     failed: usize,
 }
 
-/// Kills the last node of a loaded cluster. Returns the report, and whether the repair kept its bounds.
+/// Kills the last node of a loaded cluster, or doubles the cluster. Returns the report, and whether the repair kept its bounds.
 ///
 /// # Errors
 /// If the transfer rate is unreadable, or the cluster has fewer than four nodes, does not come up, refuses the data, or does not finish
@@ -97,8 +102,8 @@ pub async fn repair(plan: &Plan) -> Result<(String, bool), RunError> {
     }
     let mib_per_second = parse_mib(given_rate.unwrap_or(RATE_DEFAULT))
         .ok_or_else(|| RunError::NotStarted(format!("give the rate in KiB, MiB or GiB, as in {RATE_FLAG}{RATE_DEFAULT}")))?;
-    let cluster = run::local(Setup { flags, ..plan.setup.clone() }).await?;
-    let client = Client::new(&cluster.addresses()[..nodes - 1])?;
+    let cluster = run::local_with_spares(Setup { flags, ..plan.setup.clone() }, if plan.grows { nodes } else { 0 }).await?;
+    let client = Client::new(&cluster.addresses()[..nodes - usize::from(!plan.grows)])?;
     let mut workspaces = Vec::new();
     for number in 0..nodes * REPLICAS_PER_NODE / 3 {
         workspaces.push(client.of_workspace(&client.create_workspace(number, &format!("repair-{number}")).await?));
@@ -120,16 +125,22 @@ pub async fn repair(plan: &Plan) -> Result<(String, bool), RunError> {
     take();
     sleep(plan.time).await;
     let (before, disk_before) = take();
-    cluster.kill(nodes - 1).await;
-    // Elections and the time until the node counts as dead are not part of the repair.
-    sleep(REPLACE_AFTER).await;
+    if plan.grows {
+        for node in nodes..2 * nodes {
+            cluster.start(node).await?;
+        }
+    } else {
+        cluster.kill(nodes - 1).await;
+        // Elections and the time until the node counts as dead are not part of the repair.
+        sleep(REPLACE_AFTER).await;
+    }
     take();
     let began = Instant::now();
     let sent_before = sent_bytes(&client).await?;
-    until_replaced(&client, nodes).await?;
+    let ended = if plan.grows { until_balanced(&client, 2 * nodes).await? } else { until_replaced(&client, nodes).await? };
     let (during, disk_during) = take();
     let sent_after = sent_bytes(&client).await?;
-    let seconds = began.elapsed().as_secs_f64();
+    let seconds = (ended - began).as_secs_f64();
     senders.shutdown().await;
     let findings = Findings::default();
     cluster.reap(&findings).await;
@@ -222,18 +233,35 @@ async fn write(workspace: Client, seed: u64, lane: u32, writes: Arc<Mutex<Writes
 }
 
 /// Waits until the node with this number holds no replica of a shard. The meta group has five, so it may have no node to move to.
-async fn until_replaced(client: &Client, number: usize) -> Result<(), RunError> {
+async fn until_replaced(client: &Client, number: usize) -> Result<Instant, RunError> {
     let (name, deadline) = (format!("node-{number}"), Instant::now() + REPAIR_MAX);
     while Instant::now() < deadline {
         if let (Some(stores), Some(shards)) = (client.stores().await, client.shards().await)
             && let Some(dead) = stores.iter().find(|store| store.name == name)
             && shards.iter().all(|shard| shard.id == 0 || !shard.stores.contains(&dead.id))
         {
-            return Ok(());
+            return Ok(Instant::now());
         }
         sleep(POLL).await;
     }
     Err(RunError::Harness(format!("the replicas of {name} were not replaced within {} s", REPAIR_MAX.as_secs())))
+}
+
+/// Waits until so many nodes hold replicas of shards, and none moves any more. Returns when the last move ended.
+async fn until_balanced(client: &Client, nodes: usize) -> Result<Instant, RunError> {
+    let (mut moved, deadline) = (Instant::now(), Instant::now() + REPAIR_MAX);
+    while moved.elapsed() < STILL {
+        if Instant::now() > deadline {
+            return Err(RunError::Harness(format!("replicas still move after {} s", REPAIR_MAX.as_secs())));
+        }
+        let shards = client.shards().await.unwrap_or_default();
+        let holders: BTreeSet<&u64> = shards.iter().filter(|shard| shard.id != 0).flat_map(|shard| &shard.voters).collect();
+        if holders.len() < nodes || shards.iter().any(|shard| shard.is_changing) {
+            moved = Instant::now();
+        }
+        sleep(POLL).await;
+    }
+    Ok(moved)
 }
 
 /// The bytes of snapshots that each node of `client` has sent.

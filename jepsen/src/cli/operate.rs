@@ -105,6 +105,9 @@ pub struct RepairArgs {
     /// MiB that each node stores.
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u64).range(1..=32_768))]
     pub mib: u64,
+    /// Doubles the cluster, instead of killing a node.
+    #[arg(long)]
+    pub grow: bool,
 }
 
 /// Flags of `jepsen cost`.
@@ -160,7 +163,7 @@ pub(super) async fn neighbours(args: NeighboursArgs, is_inside: bool) -> Result<
 /// The replacement of a dead node's replicas.
 pub(super) async fn repair(args: RepairArgs, is_inside: bool) -> Result<u8, RunError> {
     let (setup, is_scratch) = setup(args.cluster, "repair", is_inside).await?;
-    let plan = repair::Plan { setup, time: args.time, node_bytes: args.mib << 20 };
+    let plan = repair::Plan { setup, time: args.time, node_bytes: args.mib << 20, grows: args.grow };
     conclude(repair::repair(&plan), &plan.setup, is_scratch).await
 }
 

@@ -47,7 +47,7 @@ impl Cluster {
         let spec = &self.specs[node];
         let file = |source| ClusterError::File { path: spec.log.clone(), source };
         let log = std::fs::OpenOptions::new().create(true).append(true).open(&spec.log).map_err(file)?;
-        let peers: Vec<String> = self.specs.iter().map(|s| s.advertised.to_string()).collect();
+        let peers: Vec<String> = self.specs.iter().take(self.initial_nodes).map(|s| s.advertised.to_string()).collect();
         let child = self
             .command(node)
             .arg("serve")

@@ -8,6 +8,7 @@ mod key_files;
 mod pages;
 mod restores;
 mod s3;
+mod spread;
 mod store;
 
 use crate::support::{AS_ROOT, Caller, DAY_MS, NEEDLES, Up, backup_job, compress, ctl, eventually, files, now_ms, remote_write, send};

@@ -22,8 +22,7 @@ pub(super) async fn checkpointed(inner: &Inner, point: LogPoint) -> Result<(), W
         Ok(Err(_)) => return Err(WaitError::Stopped),
         Ok(Ok(_)) => {}
     }
-    let kept = Kept::of(inner, point.index);
-    let Some(upto) = kept.purge_point(inner.config.lag_bytes / kept.entry_bytes) else { return Ok(()) };
+    let Some(upto) = Kept::of(inner, point.index).purge_point(inner.config.lag_bytes) else { return Ok(()) };
     purge(inner, upto).await
 }
 
@@ -39,7 +38,7 @@ pub(super) async fn purge_all(inner: &Inner, point: LogPoint, patience: Duration
     let mut status = inner.status.clone();
     loop {
         let (waited, kept) = (began.elapsed(), Kept::of(inner, point.index));
-        let upto = if waited < patience { kept.purge_point(inner.config.lag_bytes / kept.entry_bytes) } else { Some(point.index) };
+        let upto = if waited < patience { kept.purge_point(inner.config.lag_bytes) } else { Some(point.index) };
         if let Some(upto) = upto {
             purge(inner, upto).await?;
         }
@@ -69,6 +68,20 @@ pub(crate) struct Kept {
     pub(crate) entry_bytes: u64,
     /// Leader only: how far each replica's log agrees.
     pub(crate) matched: Vec<u64>,
+    /// See [`copy_log_bytes`].
+    pub(crate) copy_log_bytes: u64,
+}
+
+/// Returns the log that a group may keep beyond the limits, if it is sending a snapshot or the receiver of one is catching up.
+///
+/// A large copy takes so long that the log would pass the limits each time, and the copy would never end.
+pub(crate) fn copy_log_bytes(inner: &Inner) -> Option<u64> {
+    inner.transfers.copy_log_bytes(|| {
+        let status = status::current(inner.shard, &inner.raft);
+        let needs_old_log =
+            |matched: &u64| status.purged_index <= Some(*matched) && status.checkpoint.is_some_and(|point| *matched < point.index);
+        status.matched.values().flatten().any(needs_old_log)
+    })
 }
 
 impl Kept {
@@ -84,13 +97,15 @@ impl Kept {
             entry_bytes: inner.store.log.entry_bytes_mean(),
             // Of a replica that has not been heard since we lead nothing is known: it may need all there is.
             matched: status.matched.values().map(|matched| matched.or(purged).unwrap_or(0)).collect(),
+            copy_log_bytes: copy_log_bytes(inner).unwrap_or(0),
         }
     }
 
-    /// The last index that nobody needs any more, if there is something to purge. A replica that lacks more than `lag_max` entries takes a
+    /// The last index that nobody needs any more, if there is something to purge. A replica that lacks more than `lag_bytes` takes a
     /// snapshot instead.
-    fn purge_point(&self, lag_max: u64) -> Option<u64> {
-        let waited_for = self.matched.iter().filter(|matched| self.last.saturating_sub(**matched) <= lag_max);
+    fn purge_point(&self, lag_bytes: u64) -> Option<u64> {
+        let waited_for =
+            self.matched.iter().filter(|matched| self.bytes_after(Some(**matched)).saturating_sub(self.copy_log_bytes) <= lag_bytes);
         let upto = waited_for.chain(&self.held).fold(self.covered, |upto, needed| upto.min(*needed));
         self.purged.is_none_or(|purged| upto > purged).then_some(upto)
     }
@@ -121,7 +136,7 @@ impl Kept {
 }
 
 /// How far which logs are purged, by their place, so that all together take `bytes_max` at most, and how many replicas are given up for it: those
-/// furthest behind first, none that lacks less than `lag_min` bytes.
+/// furthest behind first, not counting the log that a copy may keep, and none that lacks less than `lag_min` bytes.
 pub(crate) fn leave_behind(mut logs: Vec<Kept>, bytes_max: u64, lag_min: u64) -> (usize, BTreeMap<usize, u64>) {
     let taken = |logs: &[Kept]| logs.iter().map(|log| log.bytes_after(log.purged)).sum::<u64>();
     let (mut left, mut purges) = (0, BTreeMap::new());
@@ -141,9 +156,11 @@ pub(crate) fn leave_behind(mut logs: Vec<Kept>, bytes_max: u64, lag_min: u64) ->
         }
     }
     while taken(&logs) > bytes_max {
-        let behind = logs.iter().enumerate().filter_map(|(at, log)| Some((at, log.furthest_behind()?)));
-        let Some((at, (furthest, lacks))) = behind.max_by_key(|(_, (_, lacks))| *lacks) else { break };
-        let Some(log) = logs.get_mut(at).filter(|_| lacks >= lag_min) else { break };
+        let behind = logs.iter_mut().enumerate().filter_map(|(at, log)| {
+            let (furthest, lacks) = log.furthest_behind().filter(|(_, lacks)| *lacks >= lag_min)?;
+            Some((lacks.saturating_sub(log.copy_log_bytes), at, furthest, log))
+        });
+        let Some((_, at, furthest, log)) = behind.max_by_key(|(excess, ..)| *excess) else { break };
         let waited_for = log.matched.len();
         log.matched.retain(|matched| *matched != furthest);
         left += waited_for - log.matched.len();
@@ -157,7 +174,7 @@ mod tests {
     use super::*;
 
     fn kept(matched: &[u64], entry_bytes: u64) -> Kept {
-        Kept { purged: Some(0), covered: 900, held: None, last: 1000, entry_bytes, matched: matched.to_vec() }
+        Kept { purged: Some(0), covered: 900, held: None, last: 1000, entry_bytes, matched: matched.to_vec(), copy_log_bytes: 0 }
     }
 
     #[test]
@@ -173,6 +190,13 @@ mod tests {
         assert_eq!(leave(0, 2_000), (2, BTreeMap::from([(0, 900), (1, 400)])), "a copy costs more than a little log");
         let before = Kept { purged: Some(500), ..kept(&[100, 1000], 10) };
         assert_eq!(leave_behind(vec![before], 0, 0), (0, BTreeMap::from([(0, 900)])), "nobody is left behind twice");
+    }
+
+    #[test]
+    fn c16_a_copy_is_given_up_after_the_replicas_that_lag_without_one() {
+        let logs = || vec![Kept { held: Some(100), copy_log_bytes: 9_000, ..kept(&[1000], 10) }, kept(&[200, 1000], 3)];
+        assert_eq!(leave_behind(logs(), 10_000, 0), (1, BTreeMap::from([(0, 100), (1, 900)])));
+        assert_eq!(leave_behind(logs(), 0, 2_500), (1, BTreeMap::from([(0, 900), (1, 200)])), "a full disk keeps no copy");
     }
 
     #[test]

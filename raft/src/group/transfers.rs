@@ -12,6 +12,8 @@ use tokio::time::Instant;
 
 /// How long a finished transfer still holds the log: until the follower's progress is known.
 const LINGER: Duration = Duration::from_secs(10);
+/// A copy may keep log of its own size divided by this.
+const COPY_TO_LOG: u64 = 10;
 
 #[derive(Debug)]
 struct Hold {
@@ -28,6 +30,8 @@ pub(crate) struct Transfers {
     /// The last entry known as purged.
     purged: AtomicU64,
     views: Mutex<Views>,
+    /// The log that a copy may keep beyond the limits, from its first block until its receiver has caught up.
+    copy_log_bytes: Mutex<Option<u64>>,
 }
 
 #[derive(Debug, Default)]
@@ -114,6 +118,20 @@ impl Transfers {
         let mut receivers = before.map(|kept| kept.receivers).unwrap_or_default();
         receivers.insert(receiver);
         views.kept = Some(Kept { view: Arc::clone(view), receivers, used: Instant::now() });
+        *self.copy_log_bytes.lock() = Some(view.bytes / COPY_TO_LOG);
+    }
+
+    /// Returns the log that a copy may keep beyond the limits, if there is one. It ends once nothing is sent and no replica `catches_up`.
+    pub(crate) fn copy_log_bytes(&self, catches_up: impl FnOnce() -> bool) -> Option<u64> {
+        let bytes = (*self.copy_log_bytes.lock())?;
+        if self.lowest(Instant::now()).is_some() || catches_up() {
+            return Some(bytes);
+        }
+        // A transfer holds the log before it sets this, so one that has begun meanwhile is seen.
+        let holds = self.holds.lock();
+        let mut copy = self.copy_log_bytes.lock();
+        copy.take_if(|_| holds.is_empty());
+        *copy
     }
 
     /// Takes note that a receiver takes blocks; false if the checkpoint is of no more use to it.

@@ -1,7 +1,7 @@
 //! What snapshots leave behind that broke off: at the sender a checkpoint that stays readable, at the receiver what has arrived.
 
 use super::Groups;
-use crate::group::Group;
+use crate::group::{Group, copy_log_bytes};
 use crate::snapshot::RECEIVES_MAX;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,7 +12,7 @@ const PATIENCE: Duration = Duration::from_secs(600);
 const PATIENCE_WHEN_FULL: Duration = Duration::from_secs(10);
 /// Checkpoints that stay readable at the same time.
 const VIEWS_MAX: usize = 4;
-/// Bytes on disk that are there only for them.
+/// Bytes on disk that are there only for them, beyond a tenth of their sizes.
 const REPLACED_BYTES_MAX: u64 = 4 << 30;
 
 /// Something kept: how long it was not used, the bytes that count for it, and whose it is.
@@ -24,7 +24,10 @@ impl Groups {
     pub async fn give_up_interrupted(&self) {
         let patience = if self.config.disk_full.load(Ordering::Relaxed) { PATIENCE_WHEN_FULL } else { PATIENCE };
         let groups = self.list();
-        let view = |group: &Group| group.inner.transfers.kept().map(|(used, bytes)| (used.elapsed(), bytes, group.clone()));
+        let view = |group: &Group| {
+            let (used, bytes) = group.inner.transfers.kept()?;
+            Some((used.elapsed(), bytes.saturating_sub(copy_log_bytes(&group.inner).unwrap_or(0)), group.clone()))
+        };
         for group in superfluous(groups.iter().filter_map(view).collect(), patience, (VIEWS_MAX, REPLACED_BYTES_MAX)) {
             tracing::info!(shard = %group.shard(), "releasing the checkpoint of an interrupted snapshot");
             group.inner.transfers.give_up();

@@ -3,7 +3,7 @@
 use super::Groups;
 use crate::blocking::blocking;
 use crate::error::WaitError;
-use crate::group::{Group, Kept, leave_behind, purge};
+use crate::group::{Group, Kept, copy_log_bytes, leave_behind, purge};
 use crate::metrics;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,6 +22,12 @@ impl Groups {
         let kept = kept.min(self.engine.stored_bytes());
         metrics::set_log_kept(kept);
         kept
+    }
+
+    /// The part of [`Self::log_bytes`] that is allowed beyond a limit: for each replica that is being copied, up to a tenth of its size.
+    #[must_use]
+    pub fn copy_log_bytes(&self) -> u64 {
+        self.list().iter().filter_map(|group| Some(copy_log_bytes(&group.inner)?.min(group.inner.store.log.kept_bytes()))).sum()
     }
 
     /// Purges what logs keep only for replicas that lag, the furthest behind first, until all logs together take `bytes_max` at most. Answers

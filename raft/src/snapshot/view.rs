@@ -43,6 +43,8 @@ struct Places {
 pub(crate) struct SnapshotView {
     /// What it holds.
     pub(crate) durable: Durable,
+    /// See [`SnapshotSource::bytes`].
+    pub(crate) bytes: u64,
     /// See [`SnapshotView::number`]; zero before it is given.
     number: AtomicU64,
     places: Mutex<Places>,
@@ -56,10 +58,11 @@ impl fmt::Debug for SnapshotView {
 
 impl SnapshotView {
     pub(crate) fn new(source: Box<dyn SnapshotSource>) -> Arc<Self> {
-        let durable = source.meta();
+        let (durable, bytes) = (source.meta(), source.bytes());
         let start = Place { source, passed: SnapshotTrailer::default() };
         Arc::new(Self {
             durable,
+            bytes,
             number: AtomicU64::new(0),
             places: Mutex::new(Places { start, noted: Vec::new(), stride: STRIDE, resumed: None }),
         })

@@ -181,6 +181,11 @@ impl SnapshotSource for Source {
     fn fork(&self) -> Box<dyn SnapshotSource> {
         Box::new(self.clone())
     }
+
+    /// The value of the row `bytes`, so that a test can have a large checkpoint without its cost.
+    fn bytes(&self) -> u64 {
+        self.rows.get("bytes").and_then(|bytes| bytes.parse().ok()).unwrap_or(0)
+    }
 }
 
 struct Sink {

@@ -192,3 +192,34 @@ async fn c16_snapshot_being_sent_holds_the_log_only_while_there_is_room() {
     tokio::time::timeout_at(soon(), purged).await.unwrap().unwrap();
     assert!(caught_up(&cluster).await > ROWS + 3, "the next checkpoint, whole");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn c16_a_large_copy_ends_although_the_log_passes_its_limit_several_times() {
+    const MIB: u64 = 1 << 20;
+    const LIMIT: u64 = 4 * MIB;
+    // A tenth of the first size is more than the 24 MiB of log, and a tenth of the second is not.
+    for (size, survives) in [(300 * MIB, true), (40 * MIB, false)] {
+        let cluster = TestCluster::start(2, raft::RaftConfig { lag_bytes: LIMIT, ..fast_config() }).await.unwrap();
+        found(&cluster).await;
+        cluster.put("bytes", &size.to_string()).await;
+        let first = checkpoint(&cluster).await;
+        assert!(!cluster.group(SENDER).is_copying());
+        cluster.network.allow_snapshot_blocks(Some(3));
+        cluster.group(SENDER).add_learner(ReplicaId(2), RECEIVER).await.unwrap();
+        arrived(&cluster, 3).await;
+        assert!(cluster.group(SENDER).is_copying());
+        let (groups, mut left_behind) = (cluster.nodes[&SENDER].groups.as_ref().unwrap(), 0);
+        for _ in 0..6 {
+            for _ in 0..LIMIT / MIB {
+                cluster.put("large", &"x".repeat(MIB as usize)).await;
+            }
+            checkpoint(&cluster).await;
+            left_behind += groups.keep_log_within(LIMIT + groups.copy_log_bytes()).await.unwrap();
+        }
+        assert_eq!(left_behind == 0, survives, "{size}");
+        assert!(!survives || cluster.group(SENDER).status().purged_index <= Some(first.index));
+        assert_eq!(caught_up(&cluster).await == ROWS + 1, survives, "each block once");
+        until(|| !cluster.group(SENDER).is_copying()).await;
+        assert_eq!(groups.copy_log_bytes(), 0);
+    }
+}

@@ -1,5 +1,6 @@
 //! HA replicas and the time of their shards.
 
+mod late_backlogs;
 mod operator;
 
 use crate::support::{NO_USAGE_TRACKING, TIMEOUT, create_workspace, list, placement, value, wait_level, write};
@@ -23,12 +24,17 @@ fn scrapes_since(node: Node<'_>, first_ms: i64) -> impl Iterator<Item = i64> {
     (first_ms..=node.cluster.now_ms()).step_by(SCRAPE_MS as usize)
 }
 
+/// Returns the timestamps of all series that a range selector finds.
+async fn stored_times(node: Node<'_>, query: &str) -> Vec<i64> {
+    let body = node.query("default", query, node.cluster.now_ms()).await.assert_status(200).json();
+    let points = body["data"]["result"].as_array().unwrap().iter().flat_map(|series| series["values"].as_array().unwrap());
+    points.map(|point| (point[0].as_f64().unwrap() * 1000.0).round() as i64).collect()
+}
+
 /// Checks that the counter has no reset, and no gap of more than one scrape interval from `first_ms` until now.
 async fn assert_complete(node: Node<'_>, first_ms: i64) {
     let now_ms = node.cluster.now_ms();
-    let body = node.query("default", "work_total[1h]", now_ms).await.assert_status(200).json();
-    let points = body["data"]["result"][0]["values"].as_array().unwrap();
-    let times_ms = points.iter().map(|point| (point[0].as_f64().unwrap() * 1000.0).round() as i64);
+    let times_ms = stored_times(node, "work_total[1h]").await;
     let times_ms: Vec<i64> = [first_ms].into_iter().chain(times_ms).chain([now_ms]).collect();
     assert!(times_ms.windows(2).all(|pair| pair[1] - pair[0] <= SCRAPE_MS + 1000), "{times_ms:?}");
     assert_eq!(value(node, "default", "resets(work_total[1h])", now_ms).await, 0.0);
@@ -192,9 +198,7 @@ impl NamedPair {
     /// Returns the scrapes that a target has not exactly once, with their counts.
     async fn wrong_scrapes(&self, node: Node<'_>, target: usize) -> Vec<(i64, usize)> {
         let query = format!("up{{cluster='{}',instance='{target}'}}[12h]", self.cluster);
-        let body = node.query("default", &query, node.cluster.now_ms()).await.assert_status(200).json();
-        let points = body["data"]["result"].as_array().unwrap().iter().flat_map(|series| series["values"].as_array().unwrap());
-        let times_ms: Vec<i64> = points.map(|point| (point[0].as_f64().unwrap() * 1000.0).round() as i64).collect();
+        let times_ms = stored_times(node, &query).await;
         let count = |scrape| (scrape, times_ms.iter().filter(|t| **t == self.time_ms(scrape)).count());
         (0..self.scrapes).map(count).filter(|(_, count)| *count != 1).collect()
     }

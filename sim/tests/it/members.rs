@@ -226,3 +226,48 @@ fn c12_draining_one_of_three_nodes_alive_or_dead_keeps_two_copies_and_a_new_node
         write_and_count(one, two, 3).await;
     });
 }
+
+/// Reports a disk for each node that holds nothing but its replicas. Returns the bytes of each.
+fn measure_disks(nodes: &[Node<'_>], sizes: &[u64]) -> Vec<u64> {
+    let measure = |node: Node<'_>, size_bytes: u64| {
+        node.inspect(|node| {
+            let used_bytes: u64 = node.storage().shards().all().iter().map(|local| local.shard.stored_bytes()).sum();
+            node.cluster().disk_state().set_usage(cluster::disk::DiskUsage { size_bytes, used_bytes });
+            used_bytes
+        })
+    };
+    nodes.iter().zip(sizes).map(|(node, size_bytes)| measure(*node, *size_bytes).unwrap()).collect()
+}
+
+#[test]
+fn replicas_leave_a_crowded_disk_and_do_not_return_after_a_restart() {
+    scenario::run(async |cluster| {
+        let nodes = cluster.start::<4>(&["--cluster.initial-shards=8", NO_USAGE_TRACKING, "--self-metrics.interval=0"]).await;
+        let (mut random, first_ms) = (cluster.random("values"), cluster.now_ms() - 2 * 86_400_000);
+        let mut series = |n: u32| {
+            let samples: Vec<(i64, f64)> = (0..100).map(|step| (first_ms + step, f64::from_bits(random.bits() >> 2))).collect();
+            Series::new("old", &[("n", &n.to_string())], &samples)
+        };
+        nodes[0].import(&Vec::from_iter((0..400).map(&mut series))).await.assert_status(200);
+        let is_stored = |used: &Vec<u64>| used.iter().sum::<u64>() > 3 * 400 * 100 * 7;
+        cluster.eventually("the samples are in parts", 5 * TIMEOUT, async || Some(measure_disks(&nodes, &[0; 4])).filter(is_stored)).await;
+        wait_placement(nodes[0], "no replica moves", |_| true).await;
+        // The first disk is 80 % full, and the others are four times as large.
+        let used = measure_disks(&nodes, &[0; 4]);
+        let sizes = [used[0] * 5 / 4, used[0] * 5, used[0] * 5, used[0] * 5];
+        let is_relieved = || {
+            let used = measure_disks(&nodes, &sizes);
+            used[0] as f64 / sizes[0] as f64 <= used.iter().sum::<u64>() as f64 / sizes.iter().sum::<u64>() as f64 + 0.1
+        };
+        cluster.eventually("the first disk is relieved", 2 * TIMEOUT, async || is_relieved().then_some(())).await;
+        assert!(measure_disks(&nodes, &sizes)[0] > 0, "no more leaves it than must");
+
+        nodes.iter().for_each(|node| node.kill());
+        futures::future::join_all(nodes.map(Node::restart)).await;
+        for _ in 0..18 {
+            assert!(is_relieved());
+            cluster.sleep(Duration::from_secs(5)).await;
+        }
+        assert_eq!(value(nodes[0], "default", "sum(count_over_time(old[1h]))", first_ms + 1000).await, 40_000.0);
+    });
+}

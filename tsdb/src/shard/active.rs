@@ -130,6 +130,8 @@ impl Shard {
         let previous = state.map.generations.iter().rev().filter(|generation| generation.from_ms <= time_ms).nth(1);
         let moved_before_ms =
             previous.filter(|_| state.rules_version >= RulesVersion::V3).map_or(Timestamp::MIN, |previous| previous.from_ms);
+        // A series may be live in one shard while a restore brings its history to another, and must not count in both.
+        let moved_before_ms = moved_before_ms.max(state.map.history_end_ms().unwrap_or(Timestamp::MIN));
         let Some(meter) = &mut state.meter else { return };
         let young_ms = time_ms.saturating_sub(meter.budgets.active_ms).max(ended_before_ms).max(moved_before_ms);
         meter.cutoff_ms = meter.cutoff_ms.max(young_ms);

@@ -1,11 +1,11 @@
 //! Applying entries.
 
-use super::election::has_other_targets;
 use super::write::{HaRole, Writer, Written};
 use super::{Shard, SinceCheckpoint};
 use crate::entry::{Entry, EntryError, EntryPart, Origin, Parts, RulesVersion, Twin, expand};
 use crate::error::{Corruption, StoreError};
 use crate::head::{Head, Series};
+use crate::import::HaReplica;
 use crate::metrics;
 use crate::rows::RowError;
 use crate::select::{Source, select};
@@ -334,15 +334,15 @@ impl Shard {
         let role = match left_out {
             _ if is_taken => HaRole::Elected,
             Some(_) if rows.len() > 0 => HaRole::Claiming,
-            None if matches!(origin, Origin::Twin(twin) if has_other_targets(replicated, twin)) => HaRole::Claiming,
             _ => HaRole::Standby,
         };
         // A part without rows stands for samples in other shards, which are old only in a backlog.
         let shows_progress = is_backlog || rows.len() > 0 || replicated.rules_version < RulesVersion::V7;
         let writer = writer.with_origin(replicated, origin, role).with_backlog(is_backlog);
-        let Written { mut verdict, shortest_distance_ms, newest_ms } =
+        let Written { mut verdict, shortest_distance_ms, newest_ms, filled_ms } =
             writer.with_admission(rejected, continuing).write(replicated, rows, &metadata)?;
-        if let Origin::Twin(Twin { cluster, .. }) = origin {
+        if let Origin::Twin(Twin { cluster, replica }) = origin {
+            replicated.elections.add_spans(cluster, HaReplica::id(replica, replicated.map.placement_key), filled_ms);
             if let Some(distance_ms) = shortest_distance_ms.filter(|_| is_taken && replicated.rules_version >= RulesVersion::V2) {
                 replicated.elections.measure(replicated.time_ms, cluster, distance_ms);
             }

@@ -9,7 +9,6 @@ use crate::metrics;
 use crate::state::{ElectionTimes, Heard, InheritedElection, Replicated};
 use bytes::Bytes;
 use model::Timestamp;
-use model::replicas::operator_shard;
 
 /// How long the election of a silent cluster is kept. Its replicas need it to join their backlogs when they return.
 const ELECTION_KEPT_MS: i64 = 7 * 86_400_000;
@@ -39,14 +38,17 @@ impl Shard {
     }
 
     /// Returns the entry that elects the replica that is current in the [`Shard::election`] of another shard, if it is a standby here.
+    ///
+    /// `sender` has just written `rows`. They must show that this shard has the same targets from both replicas.
     #[must_use]
-    pub fn follow_entry(&self, now_ms: Timestamp, cluster: &str, election: &[u8]) -> Option<Bytes> {
-        let (election, times) = (InheritedElection::decode(election).ok()?, self.told.election_times(cluster)?);
-        let twin = Twin { cluster, replica: election.replica() };
+    pub fn follow_entry(&self, now_ms: Timestamp, sender: Twin<'_>, rows: &[u8], election: &[u8]) -> Option<Bytes> {
+        let (election, times) = (InheritedElection::decode(election).ok()?, self.told.election_times(sender.cluster)?);
+        let twin = Twin { replica: election.replica(), ..sender };
         let is_due = election.is_held(now_ms.saturating_sub(times.timeout_ms)) && self.told.is_standby(now_ms, twin);
         // A replica with other targets may send nothing here, and would keep out the series that this shard has.
-        let has_same_targets = operator_shard(&self.told.elected_replica(cluster)?) == operator_shard(twin.replica);
-        (is_due && has_same_targets).then(|| entry::follow_election(now_ms, twin))
+        let has_same_targets =
+            || (twin.replica == sender.replica && self.repeats_elected(times, rows)) || self.always_names_replica(sender, rows);
+        (is_due && has_same_targets()).then(|| entry::follow_election(now_ms, twin))
     }
 
     /// Elects a replica, as after a failover.
@@ -138,16 +140,6 @@ fn skipped_from_ms(state: &Replicated, cluster: &str) -> Option<Timestamp> {
     let of_times = |times: ElectionTimes| Some(times.progress_ms.max(times.began_ms)?.saturating_add(times.skipped_ms()));
     let from_ms = state.elections.times(cluster).and_then(of_times).unwrap_or(Timestamp::MIN);
     (state.rules_version >= RulesVersion::V7 && from_ms < state.time_ms).then_some(from_ms)
-}
-
-/// Whether a standby belongs to another shard of the Prometheus Operator than the elected replica, and has no gap of that one to fill.
-pub(super) fn has_other_targets(state: &Replicated, Twin { cluster, replica }: Twin<'_>) -> bool {
-    let has_failed_over = || state.elections.times(cluster).is_some_and(|times| times.failover_ms.is_some());
-    let has_gap = || state.handovers.deposing(cluster, HaReplica::id(replica, state.map.placement_key))[0].is_some();
-    state.rules_version >= RulesVersion::V7
-        && state.kept.is_enabled()
-        && state.elections.elected_replica(cluster).is_some_and(|elected| operator_shard(elected) != operator_shard(replica))
-        && !(has_failed_over() && has_gap())
 }
 
 /// Each cluster has series of its own, so the memory for series bounds their number. Senders that store nothing get no further room.

@@ -2,6 +2,7 @@
 
 use super::Shard;
 use crate::state::{Replicated, is_newer_than, is_on, places};
+use model::generation::HISTORY;
 use model::planted::{self, Bug};
 use model::{Generation, ShardId, Timestamp};
 use std::sync::Arc;
@@ -21,8 +22,19 @@ impl Shard {
     /// Takes a fence if no sample that it puts on another shard is here.
     pub(super) fn fence(&self, state: &mut Replicated, fence: Generation) {
         let (newest, time_ms) = (state.newest_for_fence_ms().unwrap_or(Timestamp::MIN), state.time_ms);
-        state.map.fence(fence, |fence| newest >= fence.from_ms && (fence.from_ms < time_ms || self.holds_elsewhere(fence)));
+        if fence.generation == HISTORY {
+            let oldest_ms = oldest_held_ms(state);
+            state.map.fence_history(fence, oldest_ms);
+        } else {
+            state.map.fence(fence, |fence| newest >= fence.from_ms && (fence.from_ms < time_ms || self.holds_elsewhere(fence)));
+        }
         self.told.all(state);
+    }
+
+    /// The time before which the shard has no sample, and none that an undo could bring back. Waits for an entry that is being applied.
+    #[must_use]
+    pub fn oldest_held_ms(&self) -> Option<Timestamp> {
+        oldest_held_ms(&self.replicated.lock())
     }
 
     /// Whether the head has a series with a sample in the generation's time that it puts elsewhere. No series with a sample later than
@@ -47,6 +59,12 @@ impl Shard {
     pub fn has_newer_map(&self, known: u64, first_ms: Timestamp, last_ms: Timestamp) -> bool {
         !planted::is(Bug::ReaderKeepsMap) && is_newer_than(&self.told.map().generations, known, first_ms, last_ms)
     }
+}
+
+fn oldest_held_ms(state: &Replicated) -> Option<Timestamp> {
+    // Retention raises the bounds, but an expired cold day can return.
+    let expired = state.cold.state.days.keys().next().filter(|day| state.cold.state.is_expired(**day));
+    state.bounds.map(|(first_ms, _)| first_ms).into_iter().chain(expired.map(|day| day.first_ms())).min()
 }
 
 /// What a shard knows of its workspace's map.

@@ -197,9 +197,7 @@ impl<'a> Importer<'a> {
             match backlog {
                 Some(backlog) => {
                     backlog.note(state, sid);
-                    if !comparison.is_by_election {
-                        self.claim(state, series, sid, range_ms.1);
-                    }
+                    self.claim(state, series, comparison, sid, range_ms.1);
                 }
                 None => self.history = Some(join(self.history, range_ms.0, range_ms.1)),
             }

@@ -4,13 +4,15 @@
 
 use super::Shard;
 use crate::entry::{RulesVersion, Twin};
+use crate::head::Head;
 use crate::record::Item;
 use crate::rows::{Row, Rows};
-use crate::state::{InheritedElection, Spans, shard_of};
+use crate::state::{ElectionTimes, InheritedElection, Spans, shard_of};
 use bytes::Bytes;
 use model::replicas::repeats_name;
 use model::{Generation, ShardId, Timestamp};
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 /// How long after the start of a generation shards consult each other. A replica that lags still writes to the previous generation.
 const INHERIT_MS: i64 = 3 * 3_600_000;
@@ -40,6 +42,12 @@ pub struct ElectionSources {
 pub fn is_ahead_of_elected(elections: &[Bytes], replica: &str, newest_ms: Timestamp, timeout_ms: Option<u32>) -> bool {
     let mut elections = elections.iter().filter_map(|bytes| InheritedElection::decode(bytes).ok());
     elections.any(|election| election.replica() != replica && !election.has_come_near(newest_ms, timeout_ms))
+}
+
+/// Whether any of the [`Shard::election`]s has a gap between its spans within `times_ms`.
+#[must_use]
+pub fn has_gap(elections: &[Bytes], times_ms: &RangeInclusive<Timestamp>) -> bool {
+    elections.iter().filter_map(|bytes| InheritedElection::decode(bytes).ok()).any(|election| election.spans().has_gap(times_ms.clone()))
 }
 
 /// Whether `rows` are a backlog: each of their series has an old sample. A punctual sender can have a target with old timestamps.
@@ -92,7 +100,7 @@ impl Shard {
     /// Whether this shard knows too little to judge `rows` of an HA replica, and must consult the first shard.
     ///
     /// If a label names each replica, their series lie in different shards, and this one may never hear the elected replica. So it does
-    /// not decide alone that a replica is elected, or that a time was skipped. With `is_periodic` it also asks whether another shard has
+    /// not decide alone that a replica is elected, or that a time is still missing. With `is_periodic` it also asks whether another shard has
     /// let a standby overtake. A part without rows always consults, because it stands for such rows.
     #[must_use]
     pub fn must_consult(&self, now_ms: Timestamp, twin: Twin<'_>, rows: &[u8], is_periodic: bool) -> bool {
@@ -100,12 +108,28 @@ impl Shard {
         let is_in_doubt = || {
             let Some(times) = self.told.election_times(twin.cluster) else { return false };
             let spans = self.told.is_standby(now_ms, twin).then(|| self.told.election_spans(twin.cluster)).flatten();
-            let is_needed =
-                |spans: Spans| has_sample(rows, |t| times.is_overtaken(applied_ms, t) || spans.is_skipped(t, times.skipped_ms(), now_ms));
-            (is_periodic && times.is_unsettled(now_ms)) || spans.is_some_and(is_needed)
+            let may_take_over = |spans: Spans| {
+                has_sample(rows, |t| times.is_overtaken(applied_ms, t) || spans.is_after_silence(t, times.skipped_ms(), now_ms))
+            };
+            (is_periodic && times.is_unsettled(now_ms))
+                || spans.is_some_and(may_take_over)
+                || self.has_sample_in_gap(now_ms, twin.cluster, rows)
         };
-        let is_open = || self.told.is_election_vacant(applied_ms, twin.cluster) || is_in_doubt();
+        let is_open = || self.told.may_win_election(applied_ms, twin) || is_in_doubt();
         self.rules_version() >= RulesVersion::V7 && (rows.is_empty() || (is_open() && self.names_replica(twin, rows)))
+    }
+
+    /// Whether `rows` have an old sample, and fill a gap between the spans of the election. Only one replica may do that at a time.
+    #[must_use]
+    pub fn fills_gap(&self, now_ms: Timestamp, cluster: &str, rows: &[u8]) -> bool {
+        self.has_sample_in_gap(now_ms, cluster, rows) && has_sample(rows, |t| now_ms.saturating_sub(t) > CURRENT_MS)
+    }
+
+    /// Samples that are too old do not count: they fill nothing, and a target may repeat them for ever.
+    fn has_sample_in_gap(&self, now_ms: Timestamp, cluster: &str, rows: &[u8]) -> bool {
+        let limits = self.told.limits();
+        let oldest_ms = now_ms.saturating_sub(limits.late_window_ms.max(limits.out_of_order_window_ms));
+        self.told.election_spans(cluster).is_some_and(|spans| has_sample(rows, |t| t >= oldest_ms && spans.has_gap(t..=t)))
     }
 
     /// Whether the sender must stand for election with a part without rows, before it sends `rows`.
@@ -119,12 +143,31 @@ impl Shard {
             && has_sample(rows, |t| now_ms.saturating_sub(t) > CURRENT_MS)
     }
 
-    /// Whether a label in `rows` may repeat the name of their sender. A router omits the labels of a series that it has sent before,
-    /// even if this shard has never stored it.
+    /// Whether a label in `rows` may repeat the name of their sender.
     fn names_replica(&self, twin: Twin<'_>, rows: &[u8]) -> bool {
         let head = self.head.read();
-        let labels = |row: Row<'_>| self.labels_of_row(&head, head.slot_of_fp(row.fp128), &row).ok();
-        Rows::new(rows).map_while(Result::ok).map(labels).any(|labels| labels.is_none_or(|labels| repeats_name(&labels, twin.replica)))
+        Rows::new(rows).map_while(Result::ok).any(|row| self.row_names_replica(&head, twin, &row))
+    }
+
+    /// Whether a label of each of `rows` may repeat the name of their sender, as an external label does.
+    pub(super) fn always_names_replica(&self, twin: Twin<'_>, rows: &[u8]) -> bool {
+        let head = self.head.read();
+        Rows::new(rows).map_while(Result::ok).all(|row| self.row_names_replica(&head, twin, &row))
+    }
+
+    /// A router omits the labels of a series that it has sent before, even if this shard has never stored it.
+    fn row_names_replica(&self, head: &Head, twin: Twin<'_>, row: &Row<'_>) -> bool {
+        self.labels_of_row(head, head.slot_of_fp(row.fp128), row).ok().is_none_or(|labels| repeats_name(&labels, twin.replica))
+    }
+
+    /// Whether `rows` have a series that the elected replica has written since the last failover.
+    pub(super) fn repeats_elected(&self, times: ElectionTimes, rows: &[u8]) -> bool {
+        let (kept, head) = (self.told.kept(), self.head.read());
+        let is_of_elected = |slot| {
+            head.series(slot).is_some_and(|series| !kept.is_of_standby(series.sid))
+                && head.line(slot).is_some_and(|line| line.latest_ms() > times.failover_ms)
+        };
+        Rows::new(rows).map_while(Result::ok).filter_map(|row| head.slot_of_fp(row.fp128)).any(is_of_elected)
     }
 
     /// Whether the leader should compare its election with that of the first shard from time to time, for a sender of `rows`.

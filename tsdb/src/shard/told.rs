@@ -153,6 +153,10 @@ impl Told {
         self.elections.read().is_vacant(now_ms, cluster)
     }
 
+    pub(super) fn may_win_election(&self, now_ms: Timestamp, twin: Twin<'_>) -> bool {
+        self.elections.read().may_win(now_ms, twin)
+    }
+
     pub(super) fn export_election(&self, cluster: &str) -> Option<Vec<u8>> {
         self.elections.read().export(cluster)
     }

@@ -8,14 +8,14 @@ mod suspects;
 pub(super) use suspects::Suspects;
 
 use super::Shard;
-use crate::entry::Twin;
-use crate::head::{Head, Line};
+use crate::entry::{RulesVersion, Twin};
+use crate::head::{Head, Line, join};
 use crate::import::HaReplica;
 use crate::record::Item;
 use crate::resolve::PartError;
 use crate::rows::{Row, RowError, Rows, labels_of};
 use crate::state::SeriesOwner;
-use model::replicas::{operator_shard, repeats_name};
+use model::replicas::repeats_name;
 use model::{Labels, Timestamp};
 use std::collections::BTreeSet;
 use suspects::{Sighting, SuspectKey};
@@ -60,7 +60,9 @@ impl Shard {
         let kept = self.told.kept();
         let replica = HaReplica::id(twin.replica, self.told.placement_key());
         let elected = self.told.elected_replica(twin.cluster).unwrap_or_default();
-        let has_other_targets = kept.is_enabled() && operator_shard(twin.replica) != operator_shard(&elected);
+        let (map, claims_at_once) = (self.map_state(), self.rules_version() >= RulesVersion::V7);
+        // The series that earlier rows of this part claim.
+        let mut claimed = BTreeSet::new();
         let mut suspects = self.leader.suspects.lock();
         let head = self.head.read();
         let mut predicted = 0;
@@ -74,19 +76,18 @@ impl Shard {
                 ordinals.insert(row.ordinal);
                 continue;
             }
-            let Some(sent_ms) = newest_in(&row)? else { continue };
+            let Some((oldest_ms, sent_ms)) = range_of(&row)? else { continue };
             let labels = || self.labels_of_row(&head, slot, &row);
-            // The elected replica is not going to send this series, so its first scrapes need not be lost.
-            if has_other_targets && slot.is_none() && !repeats_name(&labels()?, twin.replica) {
-                ordinals.insert(row.ordinal);
-                continue;
-            }
             let key = SuspectKey { fp128: row.fp128, replica };
             let sighting = Sighting { now_ms, sent_ms, stored_ms: stored_ms(&head, slot), progress_ms, timeout_ms: times.timeout_ms };
-            if !suspects.observe(key, sighting) {
+            let is_unmatched = suspects.observe(key, sighting);
+            // After a resharding, the last sample of the elected replica may be in another shard.
+            let was_here = || map.places(self.id, row.placement, oldest_ms.saturating_sub(times.timeout_ms));
+            let is_lacking = claims_at_once && times.lacks(sighting.stored_ms, oldest_ms) && was_here();
+            if !(is_unmatched || is_lacking || claimed.contains(&row.fp128)) {
                 continue;
             }
-            if suspects.needs_example(key, twin) {
+            if is_unmatched && suspects.needs_example(key, twin) {
                 let (series, elected) = (labels()?.to_string(), elected.clone());
                 suspects.add_example(key, UnmatchedExample { series, cluster: twin.cluster.into(), replica: twin.replica.into(), elected });
             }
@@ -94,6 +95,7 @@ impl Shard {
             let is_named = || Ok::<_, PartError>(repeats_name(&labels()?, twin.replica));
             if kept.is_enabled() && !(counts_pairs_once && suspects.repeats_name(key, is_named)?) {
                 ordinals.insert(row.ordinal);
+                claimed.extend(is_lacking.then_some(row.fp128));
             }
         }
         Ok(ordinals)
@@ -133,15 +135,16 @@ fn stored_ms(head: &Head, slot: Option<u32>) -> Option<Timestamp> {
     slot.and_then(|slot| head.line(slot)).and_then(Line::latest_ms)
 }
 
-/// Returns the time of the newest float of a row, or without floats that of its newest record.
-fn newest_in(row: &Row<'_>) -> Result<Option<Timestamp>, RowError> {
-    let mut newest_ms = row.samples().map(|sample| sample.timestamp_ms).max();
-    if newest_ms.is_none() {
+/// Returns the times of the oldest and the newest float of a row, or without floats those of its records.
+fn range_of(row: &Row<'_>) -> Result<Option<(Timestamp, Timestamp)>, RowError> {
+    let mut range = None;
+    row.samples().for_each(|sample| range = Some(join(range, sample.timestamp_ms, sample.timestamp_ms)));
+    if range.is_none() {
         row.records(|item, _| {
             if let Item::Sample(record) = item {
-                newest_ms = newest_ms.max(Some(record.timestamp_ms));
+                range = Some(join(range, record.timestamp_ms, record.timestamp_ms));
             }
         })?;
     }
-    Ok(newest_ms)
+    Ok(range)
 }

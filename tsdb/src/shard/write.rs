@@ -52,8 +52,10 @@ pub(super) struct Written {
     pub(super) verdict: PartVerdict,
     /// The shortest distance between an appended sample and the one before it in its series.
     pub(super) shortest_distance_ms: Option<i64>,
-    /// The newest sample written.
+    /// The newest sample that was written, or offered to a series of another HA replica. That shows the progress of the sender too.
     pub(super) newest_ms: Option<Timestamp>,
+    /// The times between the spans of an election that an HA standby has stored, in series that name it.
+    pub(super) filled_ms: Vec<Timestamp>,
 }
 
 /// Judges and writes the rows of one part.
@@ -75,6 +77,12 @@ pub(super) struct Writer<'a> {
     ha: Option<HaSender>,
     /// See [`HaSender::spans`].
     ha_spans: Option<Spans>,
+    /// The newest sample that the series had when it was last offered one of an HA replica.
+    ha_previous_ms: Option<Timestamp>,
+    /// The newest sample that was offered to a series of another HA replica.
+    ha_reached_ms: Option<Timestamp>,
+    /// See [`Written::filled_ms`].
+    filled_ms: Vec<Timestamp>,
     gap_change: Option<GapChange>,
     is_scrape: bool,
     /// Whether samples may be out of order within the late window.
@@ -107,6 +115,9 @@ impl<'a> Writer<'a> {
             replica: None,
             ha: None,
             ha_spans: None,
+            ha_previous_ms: None,
+            ha_reached_ms: None,
+            filled_ms: Vec::new(),
             gap_change: None,
             is_scrape: false,
             is_backlog: false,
@@ -201,7 +212,12 @@ impl<'a> Writer<'a> {
         }
         self.verdict.exemplars_dropped += self.early_exemplars.values().map(|exemplars| exemplars.len() as u32).sum::<u32>();
         let shortest_distance_ms = Some(self.shortest_distance_ms).filter(|ms| *ms < i64::MAX);
-        Ok(Written { verdict: self.verdict, shortest_distance_ms, newest_ms: self.written.map(|(_, last_ms)| last_ms) })
+        Ok(Written {
+            verdict: self.verdict,
+            shortest_distance_ms,
+            newest_ms: self.written.map(|(_, last_ms)| last_ms).max(self.ha_reached_ms),
+            filled_ms: self.filled_ms,
+        })
     }
 
     /// Whether the map puts a sample of the row on another shard. Then nothing of the row is applied: the router sends it again whole, by
@@ -275,7 +291,7 @@ impl<'a> Writer<'a> {
         {
             state.forwarding.note(series.sid, timestamp_ms, decision == Decision::Append, state.time_ms);
         }
-        self.note_owner(state, head, slot);
+        self.note_owner(state, head, slot, timestamp_ms);
         self.verdict.accepted += 1;
         self.written = Some(join(self.written, timestamp_ms, timestamp_ms));
         match &mut self.in_day {

@@ -31,7 +31,7 @@ const ASSUMED_INTERVAL_MS: u32 = 60_000;
 const SKIPPED_MS_MIN: i64 = 5 * 60_000;
 /// The most clusters with an election, besides those of [`Elections::allow_more`].
 pub(crate) const CLUSTERS_MAX: usize = 500;
-/// The memory of an election without its names. A shard has two copies of it.
+/// The memory of an election without its names and spans. A shard has two copies of it.
 const ELECTION_BYTES: u64 = 360;
 
 /// The senders that are followed, by what they have in common with those that are not.
@@ -222,7 +222,8 @@ impl Elections {
 
     /// Estimates the memory that the elections take in a shard.
     pub(crate) fn bytes(&self) -> u64 {
-        self.clusters.iter().map(|(cluster, followed)| 2 * (ELECTION_BYTES + (cluster.len() + followed.replica.len()) as u64)).sum()
+        let varying = |cluster: &str, followed: &Followed| cluster.len() + followed.replica.len() + size_of_val(&followed.spans.0[..]);
+        self.clusters.iter().map(|(cluster, followed)| 2 * (ELECTION_BYTES + varying(cluster, followed) as u64)).sum()
     }
 
     /// Returns the clusters with an election.
@@ -259,7 +260,7 @@ impl Elections {
         self.clusters.get(cluster).map(|followed| &followed.spans)
     }
 
-    /// Records that the elected replica of `cluster`, whose hash is `replica`, has sent samples at `times_ms`.
+    /// Records that the replica of `cluster` with the hash `replica` has sent samples at `times_ms`.
     pub(crate) fn add_spans(&mut self, cluster: &str, replica: u64, times_ms: impl IntoIterator<Item = Timestamp>) {
         let Some(followed) = self.clusters.get_mut(cluster) else { return };
         let skipped_ms = skipped_ms(followed.timeout_ms(self.failover));
@@ -269,7 +270,7 @@ impl Elections {
             while let Some(t) = times_ms.next_if(|t| t.abs_diff((*t).clamp(span.first_ms, span.last_ms)) <= skipped_ms.unsigned_abs()) {
                 span = Span { replica, first_ms: span.first_ms.min(t), last_ms: span.last_ms.max(t) };
             }
-            followed.spans.add(span, skipped_ms);
+            followed.spans.add(&[span], skipped_ms);
         }
     }
 
@@ -437,6 +438,15 @@ mod tests {
         assert_eq!(elections.hear(SILENT_MS - 1, twin("7", "b")), Heard::PassedOver);
         assert_eq!(elections.hear(SILENT_MS, twin(last, "b")), Heard::Elected);
         assert_eq!(elections.clusters.len(), 1, "the silent ones make room");
+    }
+
+    #[test]
+    fn c16_spans_count_as_memory() {
+        let mut elections = Elections::default();
+        elections.hear(0, twin("eu", "a"));
+        let before = elections.bytes();
+        elections.add_spans("eu", 1, (0..10).map(|hour| hour * 3_600_000));
+        assert_eq!(elections.bytes() - before, 2 * 10 * size_of::<Span>() as u64);
     }
 
     #[test]

@@ -1,10 +1,13 @@
 //! The series that a shard stores from an HA replica other than the elected one, under `ha_keep_unmatched` (`invariants.md` C10).
+//!
+//! From version 7 of the write rules on, a further shard of the Prometheus Operator owns its series too: see [`OperatorClaim`].
 
 use crate::error::Corruption;
 use crate::wire::{Reader, put_varint};
 use model::Timestamp;
 use roaring::RoaringBitmap;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 /// Beyond this number, the replica with the oldest claim loses its series. It claims them again if it still sends them.
 const OWNERS_MAX: usize = 4096;
@@ -15,7 +18,7 @@ const RECORD_SERIES: usize = 4096;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct KeptSeries {
     is_enabled: bool,
-    /// By the hash of the replica's name.
+    /// By the hash of the replica's name, or by [`OperatorClaim::id`].
     owners: BTreeMap<u64, OwnedSeries>,
     /// The series of all owners.
     all: RoaringBitmap,
@@ -35,6 +38,41 @@ pub(crate) enum SeriesOwner {
     Elected,
     Sender,
     Other,
+}
+
+/// Says that a series follows the election of a further shard of the Prometheus Operator, and how often that shard writes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct OperatorClaim {
+    pub(crate) shard: u32,
+    /// The interval of the series is at most two to this power, in milliseconds. So a shard has few different claims.
+    interval_log2: u8,
+}
+
+impl OperatorClaim {
+    /// From 16 seconds to 9 minutes.
+    const INTERVALS_MS: RangeInclusive<u64> = 1 << 14..=1 << 19;
+    /// Over four minutes, until the series has two samples of its owner.
+    const ASSUMED_INTERVAL_MS: u64 = 1 << 18;
+    const INTERVAL_BITS: u32 = 5;
+
+    pub(crate) fn new(shard: u32, interval_ms: Option<u64>) -> Self {
+        let interval_ms = interval_ms.unwrap_or(Self::ASSUMED_INTERVAL_MS).clamp(*Self::INTERVALS_MS.start(), *Self::INTERVALS_MS.end());
+        Self { shard, interval_log2: interval_ms.next_power_of_two().ilog2() as u8 }
+    }
+
+    /// An upper bound of the interval.
+    pub(crate) fn interval_ms(self) -> i64 {
+        1 << self.interval_log2
+    }
+
+    /// Stands in for the hash of a replica, which is hardly ever as small.
+    pub(crate) fn id(self) -> u64 {
+        (u64::from(self.shard) << Self::INTERVAL_BITS) | u64::from(self.interval_log2)
+    }
+
+    fn from_id(id: u64) -> Option<Self> {
+        Some(Self { shard: u32::try_from(id >> Self::INTERVAL_BITS).ok()?, interval_log2: (id % (1 << Self::INTERVAL_BITS)) as u8 })
+    }
 }
 
 impl KeptSeries {
@@ -63,6 +101,17 @@ impl KeptSeries {
         } else {
             SeriesOwner::Other
         }
+    }
+
+    /// Returns the claim of a shard of the Prometheus Operator to a series.
+    pub(crate) fn operator_claim(&self, sid: u32) -> Option<OperatorClaim> {
+        let mut claims = self.owners.iter().map_while(|(id, owned)| Some((OperatorClaim::from_id(*id)?, owned)));
+        claims.find_map(|(claim, owned)| owned.sids.contains(sid).then_some(claim))
+    }
+
+    /// Whether a single replica owns a series.
+    pub(crate) fn is_of_standby(&self, sid: u32) -> bool {
+        self.all.contains(sid) && self.operator_claim(sid).is_none()
     }
 
     /// Makes `replica` the owner of a series.
@@ -158,6 +207,7 @@ mod tests {
         kept.claim(7, 9, 4);
         assert_eq!(encode(&kept), [0, 1, 9, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0, 2, 5, 2]);
         assert!(encode(&KeptSeries::default()).is_empty());
+        assert_eq!([Some(15_000), None, Some(u64::MAX)].map(|interval_ms| OperatorClaim::new(2, interval_ms).id()), [78, 82, 83]);
     }
 
     #[test]

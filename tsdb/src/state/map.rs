@@ -1,5 +1,6 @@
 //! The generations a shard was told, and which samples they put there (`invariants.md` C8).
 
+use model::generation::HISTORY;
 use model::planted::{self, Bug};
 use model::{Generation, ShardId, Timestamp, hash::jump_hash};
 
@@ -43,6 +44,21 @@ impl ShardMap {
             self.put(fence);
         }
         self.has_changed = true;
+    }
+
+    /// Takes over new shards for the generation [`HISTORY`] that are not decided yet, unless their revision or a later one was told before,
+    /// or `oldest_ms` lies in that generation. If they are aborted, a higher revision brings the old ones back.
+    pub(crate) fn fence_history(&mut self, fence: Generation, oldest_ms: Option<Timestamp>) {
+        let Some(end_ms) = self.history_end_ms().filter(|_| fence.rev > self.seen_rev) else { return };
+        self.seen_rev = fence.rev;
+        if planted::is(Bug::FenceNotJudged) || oldest_ms.is_none_or(|oldest_ms| oldest_ms >= end_ms) {
+            self.put(fence);
+        }
+    }
+
+    /// The first millisecond after the generation [`HISTORY`], if there is one.
+    pub(crate) fn history_end_ms(&self) -> Option<Timestamp> {
+        self.generations.first().filter(|first| first.generation == HISTORY).and(self.generations.get(1)).map(|next| next.from_ms)
     }
 
     /// Takes an aborted generation out again, also one that is yet to come.

@@ -110,7 +110,7 @@ fn sets_values(endpoint: Endpoint) -> bool {
 /// The parameters that say what a change concerns.
 fn parameters(endpoint: Endpoint) -> &'static [&'static str] {
     match endpoint {
-        Endpoint::Cluster(ClusterEndpoint::ScaleWorkspace) => &["shards"],
+        Endpoint::Cluster(ClusterEndpoint::ScaleWorkspace) | Endpoint::CreateChosenWorkspace => &["shards"],
         Endpoint::Cluster(ClusterEndpoint::RewrapKey) => &["kmsKeyArn"],
         Endpoint::Cluster(ClusterEndpoint::DrainNode) => &["cancel"],
         Endpoint::Cluster(ClusterEndpoint::MoveShard | ClusterEndpoint::LeadShard) => &["from", "to"],

@@ -14,6 +14,7 @@ use meta::service::ServiceCommand;
 use meta::state::WorkspaceRecord;
 use meta::{MetaCommand, MetaResponse, chosen};
 use model::WorkspaceId;
+use model::limits::SHARDS_PER_WORKSPACE_MAX;
 use placement::operator::default_limits;
 use rand::RngExt;
 use serde::Deserialize;
@@ -39,7 +40,7 @@ struct CreateBody {
 pub(super) async fn create(node: &ApiHandle, input: &Input) -> Result<Response, ControlError> {
     let body: CreateBody = input.body()?;
     check_token(body.client_token.as_deref())?;
-    let created = create_as(node, format!("{}{}", chosen::GENERATED_PREFIX, uuid::Uuid::new_v4()), body).await?;
+    let created = create_as(node, format!("{}{}", chosen::GENERATED_PREFIX, uuid::Uuid::new_v4()), body, None).await?;
     Ok(respond::json_with(StatusCode::ACCEPTED, created.to_string().into_bytes()))
 }
 
@@ -48,12 +49,13 @@ pub(super) async fn create_chosen(node: &ApiHandle, input: &Input) -> Result<Res
     let (id, mut body): (&str, CreateBody) = (input.part("id"), input.body()?);
     chosen::check_explicit(id).map_err(|error| ControlError::field("workspaceId", &error.to_string()))?;
     check_token(body.client_token.as_deref())?;
+    let shards = input.param("shards").map(shard_count).transpose()?;
     // A token is valid for one ID. Those of clients have no spaces.
     body.client_token = body.client_token.map(|token| format!("{id} {token}"));
     // The deletion may have begun through another node a moment ago.
     newest(node.cluster()).await?;
     await_deletion(node, id).await.map_err(|conflict| ControlError::Unavailable(conflict.to_string()))?;
-    let mut created = create_as(node, id.to_owned(), body).await?;
+    let mut created = create_as(node, id.to_owned(), body, shards).await?;
     // A node may still know the previous workspace with this ID.
     propagation::wait(node.cluster()).await;
     // They may have been written for that one.
@@ -65,7 +67,13 @@ pub(super) async fn create_chosen(node: &ApiHandle, input: &Input) -> Result<Res
     Ok(respond::json_with(StatusCode::ACCEPTED, created.to_string().into_bytes()))
 }
 
-async fn create_as(node: &ApiHandle, id: String, body: CreateBody) -> Result<serde_json::Value, ControlError> {
+fn shard_count(text: &str) -> Result<u32, ControlError> {
+    let shards = text.parse().ok().filter(|shards| (1..=SHARDS_PER_WORKSPACE_MAX).contains(shards));
+    shards.ok_or_else(|| ControlError::field("shards", &format!("a workspace has 1 to {SHARDS_PER_WORKSPACE_MAX} shards")))
+}
+
+/// If the caller has chosen `shards`, the answer has their number. A node of an earlier version ignores the choice.
+async fn create_as(node: &ApiHandle, id: String, body: CreateBody, shards: Option<u32>) -> Result<serde_json::Value, ControlError> {
     check_tags(&body.tags)?;
     let wrapped_key = match &body.kms_key_arn {
         Some(arn) => Some(key_under(node, &id, arn).await?),
@@ -77,7 +85,7 @@ async fn create_as(node: &ApiHandle, id: String, body: CreateBody) -> Result<ser
         id,
         alias: alias(body.alias)?,
         placement_key: rand::rng().random(),
-        shards: node.cluster().config().cluster.initial_shards,
+        shards: shards.unwrap_or(node.cluster().config().cluster.initial_shards),
         limits: default_limits(node.cluster().config()),
         tags: body.tags,
         client_token: body.client_token,
@@ -85,7 +93,13 @@ async fn create_as(node: &ApiHandle, id: String, body: CreateBody) -> Result<ser
     };
     let kind = ResourceType::Workspace;
     match propose(node.cluster(), command).await? {
-        MetaResponse::Workspace { workspace } => Ok(json!(created_workspace(node, &workspace))),
+        MetaResponse::Workspace { workspace } => {
+            let mut created = json!(created_workspace(node, &workspace));
+            if shards.is_some() {
+                created["shards"] = json!(workspace.current_shards().len());
+            }
+            Ok(created)
+        }
         MetaResponse::Conflict { id, reason } => Err(ControlError::Conflict { id, kind, message: reason }),
         MetaResponse::Full { id, reason } => Err(ControlError::Quota { id, kind, message: reason }),
         other => Err(ControlError::Unavailable(format!("unexpected response: {other}"))),

@@ -56,7 +56,7 @@ impl Endpoint {
             Self::Recovery(RecoveryEndpoint::Recover) => "Takes `lost`, repeated, and `acceptLoss=true`.",
             Self::Debug(DebugEndpoint::CpuProfile) => "Takes `node` and `seconds`.",
             Self::Debug(_) => "Takes `node`.",
-            Self::CreateChosenWorkspace => "Creates a workspace with this ID, from the body of `CreateWorkspace`.",
+            Self::CreateChosenWorkspace => "Creates a workspace with this ID, from the body of `CreateWorkspace`. Takes `shards`.",
             Self::PutCeilings | Self::PutBlockedQueries | Self::Page(PageEndpoint::PutPage) => "Takes a JSON body.",
             Self::Cold(ColdEndpoint::VerifyColdDays) => "Takes `workspace` and `startedMs`.",
             Self::Cold(ColdEndpoint::DeriveObjectKeys) => "Takes `workspace` and `backup`.",

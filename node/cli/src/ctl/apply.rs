@@ -215,7 +215,7 @@ async fn find_or_create(session: &Session, name: &str, workspace: &Workspace) ->
             return Err(ApplyError::NameIsId { id: name.to_owned() }.into());
         }
     }
-    decode(&super::workspace::create(session, workspace.id.as_deref(), Some(name)).await?)
+    decode(&super::workspace::create(session, workspace.id.as_deref(), Some(name), None).await?)
 }
 
 /// A workspace that exists.

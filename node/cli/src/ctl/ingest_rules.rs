@@ -55,8 +55,9 @@ pub(super) fn show_status(status: &IngestStatus) -> String {
     for one in &status.ha_unmatched_examples {
         let _ = write!(out, "\n  {}\n    from {}, while {} is elected", escaped(&one.series), escaped(&one.replica), escaped(&one.elected));
     }
-    out + "\nGive unrelated senders different values of `cluster`, or set `ha_keep_unmatched: true` in the ingest rules. \
-           No action is needed for a pair with a label that names each replica."
+    out + "\nIf a label names each replica of a pair, remove it with a `labeldrop` ingest rule. \
+           Until then, a target that only the standby scrapes is lost.\n\
+           Give unrelated senders different values of `cluster`. If the ingest rules have `ha_keep_unmatched: false`, remove that setting."
 }
 
 /// Rules as a file that can be set again, or what a dry run found.

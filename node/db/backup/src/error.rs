@@ -82,6 +82,11 @@ impl BackupError {
         matches!(self, Self::Object(error) if error.is_missing())
     }
 
+    /// Whether this node cannot get at a backup that another node may be able to read.
+    pub(crate) const fn is_out_of_reach(&self) -> bool {
+        self.is_store_failure() || matches!(self, Self::NotConfigured { .. } | Self::NotFound { .. })
+    }
+
     /// Whether the store refused, or did not answer in time.
     pub(crate) const fn is_store_failure(&self) -> bool {
         matches!(self, Self::Object(ObjectError::Store { .. }))

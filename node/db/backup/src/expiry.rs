@@ -83,6 +83,11 @@ pub struct Policy {
 /// A backup with a readable manifest, and whether it is known to be damaged.
 pub type Candidate<'a> = (&'a Manifest, bool);
 
+/// Pairs each workspace with each of its times.
+fn each_time<'a>(workspaces: impl Iterator<Item = (&'a String, &'a Vec<Timestamp>)>) -> Vec<(String, Timestamp)> {
+    workspaces.flat_map(|(id, times)| times.iter().map(|at_ms| (id.clone(), *at_ms))).collect()
+}
+
 impl Policy {
     /// The configured rules at the time `now_ms`.
     #[must_use]
@@ -91,10 +96,9 @@ impl Policy {
             (Task::Restore(restore), JobState::Failed) => Some(restore.backup.clone()),
             _ => None,
         });
-        let each_time = |(id, times): (&String, &Vec<Timestamp>)| times.iter().map(|at_ms| (id.clone(), *at_ms)).collect::<Vec<_>>();
         let existing = meta.backup.lowered_retentions.iter().filter(|(id, _)| meta.stored_workspaces().any(|record| record.id == **id));
-        let lowered = existing.flat_map(each_time).collect();
-        let deleted = meta.backup.deleted_workspaces.iter().flat_map(each_time).collect();
+        let lowered = each_time(existing);
+        let deleted = each_time(meta.backup.deleted_workspaces.iter());
         let keep_deleted_ms = i64::try_from(config.keep_deleted.as_millis()).unwrap_or(i64::MAX);
         Self { keep: config.keep, keep_deleted_ms, now_ms, restoring, lowered, deleted }
     }

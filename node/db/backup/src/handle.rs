@@ -1,6 +1,7 @@
 //! The handle that the functions of this crate take.
 
 use crate::Silences;
+use crate::restore::OpenBackup;
 use cluster::ClusterHandle;
 use ingest::IngestHandle;
 use std::sync::Arc;
@@ -15,6 +16,8 @@ pub struct BackupHandle {
     pub documents: Arc<dyn documents::Transport>,
     /// The silences of workspaces.
     pub silences: Arc<dyn Silences>,
+    /// What this node has opened for its part of a restore.
+    pub open_backup: OpenBackup,
 }
 
 impl BackupHandle {

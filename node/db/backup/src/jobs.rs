@@ -124,7 +124,7 @@ pub(crate) fn note_damage<T>(progress: &mut Progress, read: Result<T>) -> Result
 /// Runs the schedule and the jobs while this node leads the meta group, and uploads the shards that it leads. Runs until dropped.
 pub fn run(node: Arc<BackupHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        futures::join!(lead(&node).boxed(), upload::run(&node).boxed(), watch(node.cluster()).boxed());
+        futures::join!(lead(&node).boxed(), upload::run(&node).boxed(), watch(&node).boxed());
     })
 }
 
@@ -149,8 +149,18 @@ pub(crate) async fn running(node: &ClusterHandle) -> (Arc<MetaState>, Job) {
 
 /// Runs `work` for as long as `job` is running and this node leads `shard`.
 pub(crate) async fn while_leading(node: &ClusterHandle, job: &Job, shard: ShardId, work: impl Future<Output = Result<()>>) -> Result<()> {
+    while_running(node, job, || leads(node, shard), work).await
+}
+
+/// Runs `work` for as long as `job` is running and `holds` is true.
+pub(crate) async fn while_running<T>(
+    node: &ClusterHandle,
+    job: &Job,
+    holds: impl Fn() -> bool,
+    work: impl Future<Output = Result<T>>,
+) -> Result<T> {
     let lost = async {
-        while leads(node, shard) && node.meta().get().backup.running().is_some_and(|running| running.id == job.id) {
+        while holds() && node.meta().get().backup.running().is_some_and(|running| running.id == job.id) {
             tokio::time::sleep(ROUND).await;
         }
     };
@@ -183,14 +193,28 @@ pub(crate) async fn report(node: &ClusterHandle, job: &Job, error: BackupError) 
 async fn lead(node: &Arc<BackupHandle>) {
     loop {
         let (_, job) = running(node.cluster()).await;
-        if let Err(error) = while_leading(node.cluster(), &job, ShardId::META, execute(node, &job).boxed()).await {
+        if let Err(error) = while_leading(node.cluster(), &job, ShardId::META, execute_anywhere(node, &job).boxed()).await {
             report(node.cluster(), &job, error).await;
             tokio::time::sleep(ROUND).await;
         }
     }
 }
 
-async fn execute(node: &Arc<BackupHandle>, job: &Job) -> Result<()> {
+/// Executes a job here, or a restore on another node if this one cannot read the backup.
+async fn execute_anywhere(node: &Arc<BackupHandle>, job: &Job) -> Result<()> {
+    let error = match execute(node, job).boxed().await {
+        Err(error) if matches!(job.task, Task::Restore(_)) && error.is_out_of_reach() => error,
+        result => return result,
+    };
+    // Asking the others takes a while if the store is away for all.
+    let is_reported = error.is_store_failure();
+    if is_reported {
+        report(node.cluster(), job, error.clone()).await;
+    }
+    Err(if restore::hand_over(node.cluster(), job).await || is_reported { BackupError::Ended } else { error })
+}
+
+pub(crate) async fn execute(node: &Arc<BackupHandle>, job: &Job) -> Result<()> {
     let attempt = Attempt::begin(node, job).await?;
     match &job.task {
         Task::Create { workspace, is_scheduled } => create::run(&attempt, workspace.as_deref(), *is_scheduled).boxed().await?,
@@ -216,12 +240,14 @@ pub(crate) fn lacked_space(job: &Job) -> bool {
         && SIGNS.iter().any(|sign| error.contains(sign))
 }
 
-/// Publishes the metrics, and starts the jobs of the schedule.
-async fn watch(node: &ClusterHandle) {
+/// Publishes the metrics, closes the backup of a restore that has ended, and starts the jobs of the schedule.
+async fn watch(handle: &BackupHandle) {
+    let node: &ClusterHandle = handle.cluster();
     while node.config().backup.store.location.is_some() {
         tokio::time::sleep(ROUND).await;
         let (meta, now_ms) = (node.meta().get(), now_ms(node));
         metrics::publish(&meta.backup, now_ms);
+        handle.open_backup.close_unless(meta.backup.running());
         let task = node
             .config()
             .backup

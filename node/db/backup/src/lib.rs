@@ -1,6 +1,7 @@
 //! Backups in an object store, and restores from it.
 //!
-//! The meta group holds one job at a time (`meta::backup`). Its leader runs the job, and the leader of each shard uploads that shard.
+//! The meta group holds one job at a time (`meta::backup`). Its leader runs the job, the leader of each shard uploads that shard,
+//! and all nodes import the segments of a restore.
 //! All progress is in the meta group or in the store, so a job continues wherever leadership moves.
 //!
 //! | Module | Responsibility |

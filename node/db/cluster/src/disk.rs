@@ -3,6 +3,7 @@
 use crate::ClusterHandle;
 use meta::disk::DiskReport;
 use model::{ShardId, StoreId};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -18,6 +19,15 @@ pub fn usable_bytes(free_bytes: u64, free_inodes: Option<u64>, reserve_bytes: u6
     scarce.map_or(free_bytes, |inodes| free_bytes.min(reserve_bytes.saturating_mul(inodes) / RESERVE_INODES))
 }
 
+/// How full a disk is, as `df` counts it. Both are 0 if the disk is not watched.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DiskUsage {
+    /// The bytes that are used or available.
+    pub size_bytes: u64,
+    /// The bytes that are used.
+    pub used_bytes: u64,
+}
+
 /// The free space of the data disk.
 #[derive(Debug)]
 pub struct DiskState {
@@ -25,7 +35,8 @@ pub struct DiskState {
     is_full: AtomicBool,
     /// Free bytes of the disk, as measured last; none yet if [`u64::MAX`].
     free_bytes: AtomicU64,
-    /// Set while that number is lowered for a lack of inodes.
+    usage: Mutex<DiskUsage>,
+    /// Set while the free bytes are lowered for a lack of inodes.
     lacks_inodes: AtomicBool,
     /// Set while half of the reserve is spent too: what leaders elsewhere append is refused as well. What was proposed before disks were
     /// full is taken until then, so that it commits and nobody has to wait for it to read.
@@ -42,7 +53,13 @@ impl DiskState {
     /// Creates the state of a disk that has not been measured. Raft reads `reserve_spent` too.
     #[must_use]
     pub fn new(reserve_spent: Arc<AtomicBool>) -> Self {
-        Self { is_full: AtomicBool::new(false), free_bytes: AtomicU64::new(u64::MAX), lacks_inodes: AtomicBool::new(false), reserve_spent }
+        Self {
+            is_full: AtomicBool::new(false),
+            free_bytes: AtomicU64::new(u64::MAX),
+            usage: Mutex::default(),
+            lacks_inodes: AtomicBool::new(false),
+            reserve_spent,
+        }
     }
 
     /// Records a measurement. Returns whether it has changed [`Self::is_full`], which it never does without a reserve.
@@ -54,6 +71,17 @@ impl DiskState {
         self.reserve_spent.store(free_bytes < reserve_bytes / 2, Ordering::Relaxed);
         let is_full = free_bytes < reserve_bytes;
         is_full != self.is_full.swap(is_full, Ordering::Relaxed)
+    }
+
+    /// Records how full the disk is.
+    pub fn set_usage(&self, usage: DiskUsage) {
+        *self.usage.lock() = usage;
+    }
+
+    /// Returns how full the disk is.
+    #[must_use]
+    pub fn usage(&self) -> DiskUsage {
+        *self.usage.lock()
     }
 
     /// Records whether the next measurement is lowered for a lack of inodes.

@@ -18,12 +18,12 @@ use crate::decode::{
     WriteRequestReader,
 };
 use crate::known::{Entry, Lookup, SymbolHashes};
-use crate::twins;
 pub use db_client::write::RuleSample;
 pub(crate) use exemplars::encode_labels;
 use labels::{as_stored, family_of, may_write, metric_name, unfit};
 pub(crate) use labels::{bytes_of, texts_of};
 use model::Sample;
+use model::replicas::cluster_of_operator_shard;
 use parking_lot::Mutex;
 pub use parts::ShardWrite;
 use parts::{Adding, Identified, OpenParts};
@@ -333,7 +333,7 @@ impl<'g, 'b> Splitting<'g, 'b> {
     /// Removes the HA replica label, and returns the number of the replica, or 0 if there is none.
     fn twin_of(&mut self, labels: &mut Vec<LabelBytes<'_>>) -> u32 {
         let Some((cluster, replica)) = self.rules.take_twin(labels) else { return 0 };
-        let of_shard = self.rules.counts_pairs_once.then(|| twins::cluster_of_operator_shard(labels, cluster, replica)).flatten();
+        let of_shard = self.rules.separates_operator_shards.then(|| cluster_of_operator_shard(cluster, replica)).flatten();
         self.request.twins.number(of_shard.as_deref().unwrap_or(cluster), replica).unwrap_or_else(|| {
             // With too many HA replicas, the series is accepted without deduplication, and is not cached.
             self.lookup.iter_mut().for_each(Lookup::forget_missed);

@@ -14,9 +14,6 @@ pub(crate) const REPLICA: &str = "__replica__";
 /// The external labels with which the Prometheus Operator and Thanos name a replica. A label such as `replica` may belong to the target.
 const SECOND_LABELS: [&[u8]; 4] = [b"prometheus_replica", b"rule_replica", b"ruler_replica", b"thanos_ruler_replica"];
 
-/// How the Prometheus Operator begins the names of the pods of servers and agents.
-const OPERATOR_PREFIXES: [&[u8]; 2] = [b"prometheus-", b"prom-agent-"];
-
 /// Twins that have numbers at a time.
 const TWINS_MAX: usize = 1000;
 
@@ -42,25 +39,6 @@ pub(crate) fn merge_replicas<'l>(labels: &mut Vec<LabelBytes<'l>>, replica: &'l 
         let pair = operator_shard(replica).and(replica.rsplit_once('-'));
         pair.map(|(pair, _)| *value = pair.as_bytes()).is_some()
     });
-}
-
-/// Returns the HA cluster of a series that only the replicas of one shard of the Prometheus Operator can stand in for, because a label
-/// names one of them. Each such shard needs an election of its own. A series that both send has the same cluster from each.
-pub(crate) fn cluster_of_operator_shard(labels: &[LabelBytes<'_>], cluster: &str, replica: &str) -> Option<String> {
-    let Some(shard) = operator_shard(replica) else {
-        // The sender may belong to a plain pair, whose names need not be alike. So its name must not decide.
-        return labels.iter().any(|(_, value)| is_pod_of_first_shard(value)).then(|| format!("{cluster}/shard-0"));
-    };
-    let pair = replica.trim_end_matches(|c: char| c.is_ascii_digit());
-    let names_pair = |value: &[u8]| value.strip_prefix(pair.as_bytes()).is_some_and(|ordinal| ordinal.iter().all(u8::is_ascii_digit));
-    labels.iter().any(|(_, value)| names_pair(value)).then(|| format!("{cluster}/shard-{shard}"))
-}
-
-/// Whether a label value is a name such as `prometheus-k8s-0`. The random suffix of other pods can be a number too, but has five digits.
-fn is_pod_of_first_shard(value: &[u8]) -> bool {
-    let name = OPERATOR_PREFIXES.iter().find_map(|prefix| std::str::from_utf8(value.strip_prefix(*prefix)?).ok());
-    let ordinal = name.filter(|name| operator_shard(name).is_none()).and_then(|name| name.rsplit_once('-'));
-    ordinal.is_some_and(|(_, ordinal)| ordinal.parse::<u8>().is_ok())
 }
 
 /// Numbers of twins, from 1; 0 stands for a sender that has none.
@@ -131,20 +109,6 @@ mod tests {
             let mut labels = vec![(label.0.as_bytes(), label.1.as_bytes())];
             merge_replicas(&mut labels, replica);
             assert_eq!(labels.first().map(|(_, value)| *value), expected.map(str::as_bytes), "{label:?}");
-        }
-    }
-
-    #[test]
-    fn c10_a_series_that_names_a_pod_of_the_first_shard_has_one_cluster_from_all_senders_but_further_shards() {
-        let cluster = |pod: &str, replica| cluster_of_operator_shard(&[(b"pod", pod.as_bytes())], "eu", replica);
-        for replica in ["prometheus-k8s-0", "prometheus-other-1", "a"] {
-            for pod in ["prometheus-k8s-0", "prometheus-k8s-1", "prom-agent-a-b-12"] {
-                assert_eq!(cluster(pod, replica).as_deref(), Some("eu/shard-0"), "{pod} from {replica}");
-                assert_eq!(cluster(pod, "prometheus-k8s-shard-1-0"), None, "{pod}");
-            }
-            for pod in ["a", "db-main-0", "prometheus-0", "prometheus-k8s", "prometheus-server-7d9f8-24567", "prometheus-k8s-shard-1-0"] {
-                assert_eq!(cluster(pod, replica), None, "{pod} from {replica}");
-            }
         }
     }
 

@@ -318,6 +318,7 @@ impl<'a> WriteContext<'a> {
         let (workspace, splitters, known) = (Arc::clone(&self.workspace), Arc::clone(node.splitters()), known.cloned());
         let reservation = self.source.reservation().cloned();
         let counts_pairs_once = node.cluster().meta().get().counts_pairs_once(&workspace.record);
+        let separates_operator_shards = node.cluster().meta().get().separates_operator_shards(&workspace.record);
         let work = move || {
             let _reservation = reservation;
             let generations = workspace.generations.as_ref().map_err(|error| UnavailableCause::ShardMap(*error))?;
@@ -327,6 +328,7 @@ impl<'a> WriteContext<'a> {
                 relabel: workspace.relabel.get().map_err(|error| UnavailableCause::RelabelRules(Box::new(error.clone())))?,
                 follows_twins: workspace.record.service.ingest.ha_deduplication,
                 counts_pairs_once,
+                separates_operator_shards,
                 ..SplitRules::new(&admit, generations, workspace.record.placement_key)
             };
             let split = splitters.with(|splitter| split(splitter, &workspace, &rules))?;

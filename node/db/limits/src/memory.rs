@@ -98,7 +98,7 @@ fn measure(
     before_moves.retain(|id, _| meta.workspaces.contains_key(id));
     for (id, used) in by_workspace.keys().zip(&used) {
         let Some(workspace) = meta.workspaces.get(*id) else { continue };
-        let generations = workspace.generations.iter().chain(workspace.pending.as_ref().map(|pending| &pending.generation));
+        let generations = workspace.generations.iter().chain(workspace.next_generation());
         let ages_ms = generations.map(|generation| now_ms.saturating_sub(generation.from_ms));
         let before = before_move(before_moves.remove(*id), *used, ages_ms);
         before_moves.extend(before.map(|before| ((*id).to_owned(), before)));

@@ -43,7 +43,7 @@ pub struct Told {
 /// shard may have taken over is not given to another one.
 #[must_use]
 pub fn plan(workspace: &WorkspaceRecord, told: &BTreeMap<u64, Told>, now_ms: Timestamp) -> BTreeMap<u64, Budgets> {
-    let generations = workspace.generations.iter().chain(workspace.pending.as_ref().map(|pending| &pending.generation));
+    let generations = workspace.generations.iter().chain(workspace.next_generation());
     let ended = workspace.generations.iter().skip(1).take_while(|next| next.from_ms <= now_ms).count();
     let taking: Vec<_> = generations.skip(ended).collect();
     let ids: BTreeSet<u64> = taking.iter().flat_map(|generation| generation.shards.iter().copied()).collect();

@@ -63,6 +63,7 @@ impl MetaState {
             MetaCommand::ReportTime { store_id, now_ms, synced } => self.report_time(store_id, now_ms, synced),
             MetaCommand::SetClock { from, to } => self.set_clock(from, to),
             MetaCommand::ReportDisk { store_id, disk, now_ms } => self.report_disk(store_id, disk, now_ms),
+            MetaCommand::SetDiskPressure { store_id, pressure } => self.set_disk_pressure(store_id, pressure),
             MetaCommand::ReportSilent { stores, now_ms } => self.report_silent(stores, now_ms),
             MetaCommand::ReportTracking { store_id, is_tracking, now_ms } => self.report_tracking(store_id, is_tracking, now_ms),
             MetaCommand::CreateWorkspace {

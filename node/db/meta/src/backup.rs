@@ -353,6 +353,18 @@ pub enum BackupCommand {
         /// The number of shards, if there is room for them.
         shards: u32,
     },
+    /// Begins to give an existing workspace more shards for the time before its samples (`invariants.md` C8); from feature level 13 on.
+    /// It changes nothing while a generation is pending, or if the workspace has enough.
+    SpreadHistory {
+        /// The workspace.
+        workspace: String,
+        /// The number of shards, if there is room for them.
+        shards: u32,
+        /// The first millisecond that stays where it is.
+        end_ms: i64,
+        /// When it is given up.
+        decide_by_ms: i64,
+    },
     /// Adds a definition to a restored workspace, unless it has one of that name.
     PutDefinition {
         /// The workspace.

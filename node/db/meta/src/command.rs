@@ -8,7 +8,7 @@ pub use response::MetaResponse;
 
 use super::audit::{Batch, Filter, Put};
 use super::backup::BackupCommand;
-use super::disk::DiskReport;
+use super::disk::{DiskPressure, DiskReport};
 use super::keys::KeyCommand;
 use super::quotas::Quotas;
 use super::recovery::Decision;
@@ -193,6 +193,13 @@ pub enum MetaCommand {
         disk: DiskReport,
         /// Its estimate of cluster time.
         now_ms: i64,
+    },
+    /// Begins or ends the relief of a disk; from feature level 13 on.
+    SetDiskPressure {
+        /// Whose disk.
+        store_id: u64,
+        /// Its new state.
+        pressure: DiskPressure,
     },
     /// Who does not answer the group's leader; from feature level 6 on.
     ReportSilent {
@@ -521,6 +528,10 @@ mod tests {
             (
                 MetaCommand::ReportDisk { store_id: 2, disk: DiskReport { free_bytes: 3, reserve_bytes: 4 }, now_ms: 5 },
                 r#"{"kind":"report_disk","store_id":2,"disk":{"free_bytes":3,"reserve_bytes":4},"now_ms":5}"#,
+            ),
+            (
+                MetaCommand::SetDiskPressure { store_id: 2, pressure: DiskPressure::Crowded },
+                r#"{"kind":"set_disk_pressure","store_id":2,"pressure":"crowded"}"#,
             ),
         ] {
             assert_eq!(encode(&command)[1..], *json.as_bytes());

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// Reserves below which a store is short of room.
 const SHORT_BELOW: u64 = 2;
 /// Reserves from which on it is short no more, and which a store has left after it took a replica.
-const ENOUGH_FROM: u64 = 3;
+pub const ENOUGH_FROM: u64 = 3;
 
 /// What a node measured of its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,7 +17,17 @@ pub struct DiskReport {
     pub reserve_bytes: u64,
 }
 
-/// The same with what follows from it and from what was told before.
+/// What the balancing of replicas remembers about a disk that has been much fuller than the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DiskPressure {
+    /// Replicas leave it.
+    Crowded,
+    /// Enough have left. The balancing of load does not fill it up again.
+    Relieved,
+}
+
+/// A [`DiskReport`] with what follows from it and from the reports before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DiskRecord {

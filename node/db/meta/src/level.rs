@@ -98,8 +98,18 @@ pub const LEVEL_QUERY_ROUNDS: u32 = 13;
 /// A node answers requests for its recent scrapes. The level of that node counts, and not that of the cluster.
 pub const LEVEL_RECENT_SCRAPES: u32 = 13;
 
+/// A restore can give an existing workspace other shards for its history.
+pub const LEVEL_SPREAD_HISTORY: u32 = 13;
+
+/// A node takes part in restores. The level of that node counts, and not that of the cluster.
+pub const LEVEL_SHARED_RESTORES: u32 = 13;
+
 /// A node may send the alerts of a control group that cannot commit, because any leader of that group can take over from it.
+/// The group records that its rules have fallen back.
 pub const LEVEL_MINORITY_ALERTS: u32 = 13;
+
+/// The meta group records which disks have been much fuller than the others.
+pub const LEVEL_DISK_PRESSURE: u32 = 13;
 
 /// No undo shortens a retention rule, a removal ends no other one's window, versions outlast bursts and know of deletions, and a deleted
 /// workspace is hidden first.

@@ -163,12 +163,6 @@ pub fn choose_stores(state: &MetaState, replicas: usize) -> Vec<u64> {
     chosen
 }
 
-/// Chooses up to `count` of `candidates` to hold replicas beside those of `beside`, by disk, zone and load; fewer if there are no more.
-#[must_use]
-pub fn choose_more(state: &MetaState, candidates: &BTreeSet<u64>, beside: &[u64], count: usize) -> Vec<u64> {
-    choose_by_counts(state, &replica_counts(state), candidates, beside, count)
-}
-
 /// Counts the replicas on each store, without those of the meta group. O(shards).
 #[must_use]
 pub fn replica_counts(state: &MetaState) -> BTreeMap<u64, usize> {
@@ -179,7 +173,8 @@ pub fn replica_counts(state: &MetaState) -> BTreeMap<u64, usize> {
     held
 }
 
-/// Does what [`choose_more`] does in O(stores), given the loads of the stores in `held`, such as their [`replica_counts`].
+/// Chooses up to `count` of `candidates` to hold replicas beside those of `beside`, by disk, zone and load; fewer if there are no more.
+/// `held` has the loads of the stores, such as their [`replica_counts`]. O(stores).
 #[must_use]
 pub fn choose_by_counts<L: Copy + Default + Ord>(
     state: &MetaState,

@@ -13,7 +13,7 @@ pub use workspace::{GenerationRecord, Limits, PendingGeneration, ScaleReason, Wo
 use super::LEVEL_VOTERS;
 use super::backup::BackupState;
 use super::clock::ClockState;
-use super::disk::DiskRecord;
+use super::disk::{DiskPressure, DiskRecord};
 use super::key_files::KeyFiles;
 use super::keys::Shredding;
 use super::observation::Observation;
@@ -132,6 +132,9 @@ pub struct StoreRecord {
     /// The room on its disk, as it reported last. Not written before the cluster's level is 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk: Option<DiskRecord>,
+    /// Set once its disk has been much fuller than the others. Not written before the cluster's level is 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pressure: Option<DiskPressure>,
 }
 
 fn is_nobody(directory: &Directory) -> bool {
@@ -166,7 +169,7 @@ pub struct StoreReport {
 impl StoreReport {
     /// The record of a store that was just made known.
     pub(super) const fn record(self, store_id: u64) -> StoreRecord {
-        StoreRecord { store_id, report: self, reported_ms: 0, is_draining: false, synced: 0, disk: None }
+        StoreRecord { store_id, report: self, reported_ms: 0, is_draining: false, synced: 0, disk: None, pressure: None }
     }
 }
 

@@ -29,6 +29,12 @@ impl MetaState {
         workspace.service.ingest.ha_keep_unmatched.is_none() && self.level >= LEVEL_SAFE_DEFAULTS
     }
 
+    /// Whether each shard of the Prometheus Operator elects an HA replica of its own.
+    #[must_use]
+    pub fn separates_operator_shards(&self, workspace: &WorkspaceRecord) -> bool {
+        self.keeps_unmatched(workspace) && self.level >= LEVEL_SAFE_DEFAULTS
+    }
+
     /// Has the shards follow [`Self::keeps_unmatched`]. They compare versions, so that a leader with outdated metadata reverts nothing.
     pub(crate) fn begin_keeping_unmatched(&mut self) {
         let unchosen = self.workspaces.values().filter(|workspace| workspace.service.ingest.ha_keep_unmatched.is_none());

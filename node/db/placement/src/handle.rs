@@ -1,14 +1,14 @@
 //! The handle that the functions of this crate take.
 
 use crate::loads::{Loads, Thresholds};
-use crate::planner::Cost;
+use crate::planner::Seen;
 use cluster::ClusterHandle;
 use limits::LimitsHandle;
 use meta::state::{MetaState, WorkspaceRecord};
 use model::StoreId;
 use parking_lot::Mutex;
-use proto::node::{SeenLoad, ShardLoad};
-use std::collections::BTreeMap;
+use proto::node::{LoadsReply, SeenLoad};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::StorageHandle;
@@ -47,14 +47,16 @@ impl PlacementHandle {
     }
 
     /// Records the loads that leaders have reported, and forgets shards that no longer exist.
-    pub(crate) fn record_loads<'a>(&self, reported: impl Iterator<Item = (StoreId, &'a ShardLoad)>, window: Duration) {
+    pub(crate) fn record_loads(&self, replies: &[(StoreId, LoadsReply)], window: Duration) {
         let (now, meta) = (self.cluster().clock().monotonic(), self.cluster().meta().get());
         let mut loads = self.loads.lock();
         loads.retain(|shard| meta.shards.contains_key(&shard));
+        let reported = replies.iter().flat_map(|(store, reply)| reply.shards.iter().map(|load| (*store, load)));
         for (store, load) in reported.filter(|(_, load)| meta.shards.contains_key(&load.shard)) {
             loads.note(load, now, window);
             loads.note_leader(load.shard, store);
         }
+        loads.note_disks(&meta, replies, now);
         // The load under an earlier generation says nothing about the newest one.
         let now_ms = self.cluster().time().latest();
         let is_changing = |workspace: &&WorkspaceRecord| {
@@ -78,14 +80,10 @@ impl PlacementHandle {
         self.loads.lock().seen()
     }
 
-    /// See [`Loads::costs`].
-    pub(crate) fn shard_costs(&self, meta: &MetaState, now: Duration) -> Option<BTreeMap<u64, Cost>> {
-        self.loads.lock().costs(meta, now)
-    }
-
-    /// See [`Loads::leaders`].
-    pub(crate) fn shard_leaders(&self) -> BTreeMap<u64, u64> {
-        self.loads.lock().leaders()
+    /// Returns what the planner needs to know, given the stores that are to be replaced.
+    pub(crate) fn seen(&self, meta: &MetaState, silent: BTreeSet<u64>) -> Seen {
+        let loads = self.loads.lock();
+        Seen { silent, costs: loads.costs(meta, self.cluster().clock().monotonic()), leaders: loads.leaders(), disks: loads.disks() }
     }
 
     /// See [`Loads::leader_moves`].

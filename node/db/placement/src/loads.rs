@@ -3,16 +3,18 @@
 //!
 //! The history is kept in memory. Every replica of the meta group gathers it, so that a new leader need not start over.
 
+mod disk;
 mod shard_count;
 mod window;
 
 pub use shard_count::Thresholds;
 
-use super::planner::Cost;
+use super::planner::{Cost, Disk, current_costs};
 use super::scaler;
 use crate::{PlacementHandle, metrics};
 use cluster::meta_client::propose;
 use cluster::peers::{header, request};
+use disk::DiskHistory;
 use futures::future::{BoxFuture, join_all};
 use meta::placement::{initial_replicas, kept_stores, replication_target, room};
 use meta::state::{MetaState, ReplicaRole, ScaleReason, ShardRecord, WorkspaceRecord};
@@ -81,7 +83,9 @@ struct Known {
 #[derive(Clone, Debug, Default)]
 pub struct Loads {
     shards: BTreeMap<u64, Known>,
-    /// When the first of them was heard of.
+    /// The disk of each store.
+    disks: BTreeMap<u64, DiskHistory>,
+    /// When the first shard was heard of.
     since: Option<Duration>,
 }
 
@@ -111,6 +115,21 @@ impl Loads {
     /// Records which store has reported the load of a shard.
     pub(crate) fn note_leader(&mut self, shard: u64, store: StoreId) {
         self.shards.entry(shard).and_modify(|known| known.leader = Some(store.0));
+    }
+
+    /// Records the disks that stores have reported, after the loads of the same round. Forgets stores that no longer exist.
+    pub(crate) fn note_disks(&mut self, state: &MetaState, replies: &[(StoreId, LoadsReply)], at: Duration) {
+        let held = current_costs(state, |shard| Cost { work: 0.0, bytes: self.shards.get(&shard).map_or(0, |known| known.bytes) });
+        for (store, reply) in replies.iter().filter(|(_, reply)| reply.disk_size_bytes > 0) {
+            let other_bytes = reply.disk_used_bytes as f64 - held.get(&store.0).map_or(0.0, |cost| cost.bytes as f64);
+            self.disks.entry(store.0).or_default().record(Disk { size_bytes: reply.disk_size_bytes as f64, other_bytes }, at);
+        }
+        self.disks.retain(|store, _| state.stores.contains_key(store));
+    }
+
+    /// The disk of each store that has reported one.
+    pub(crate) fn disks(&self) -> BTreeMap<u64, Disk> {
+        self.disks.iter().filter_map(|(store, history)| Some((*store, history.settled()?))).collect()
     }
 
     /// The store that last reported to lead each shard.
@@ -240,10 +259,13 @@ pub fn own(node: &PlacementHandle) -> LoadsReply {
         let status = node.cluster().groups().group(ShardId(record.shard))?.status();
         status.is_leader.then(|| ShardLoad { shard: record.shard, term: status.term, ..ShardLoad::default() })
     });
+    let disk = node.cluster().disk_state().usage();
     LoadsReply {
         shards: node.storage().shards().all().into_iter().filter_map(load).chain(control_groups).collect(),
         meta_term: meta_term.unwrap_or(0),
         seen,
+        disk_size_bytes: disk.size_bytes,
+        disk_used_bytes: disk.used_bytes,
     }
 }
 
@@ -289,7 +311,7 @@ pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
 async fn gather(node: &Arc<PlacementHandle>) {
     let replies = of_all(node, TIMEOUT).await;
     let window = node.cluster().config().cluster.scale_lead * scaler::LEADS_BETWEEN;
-    node.record_loads(replies.iter().flat_map(|(store, reply)| reply.shards.iter().map(|load| (*store, load))), window);
+    node.record_loads(&replies, window);
 }
 
 /// Sets the gauges of what the leader of the meta group watches over.

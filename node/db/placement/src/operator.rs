@@ -2,7 +2,7 @@
 //! replicas that [`super::planner`] finds.
 
 use super::clock::Recorder;
-use super::planner::{self, Seen, Wanted};
+use super::planner::{self, Wanted};
 use super::silence::Silence;
 use super::{scaler, zones};
 use crate::PlacementHandle;
@@ -218,10 +218,9 @@ async fn begin_changes(node: &Arc<PlacementHandle>, meta: &MetaState, led_since:
         return Ok(());
     }
     let Ok(now_ms) = node.cluster().time().now() else { return Ok(()) };
-    let costs = node.shard_costs(meta, node.cluster().clock().monotonic());
     let silence = Silence::observe(node, meta, led_since.elapsed());
     let timed_out = silence.timed_out(meta, node.cluster().config().cluster.replace_after);
-    let seen = Seen { silent: timed_out.iter().copied().chain(silence.wiped(meta)).collect(), costs, leaders: node.shard_leaders() };
+    let seen = node.seen(meta, timed_out.iter().copied().chain(silence.wiped(meta)).collect());
     for shard in planner::hopeless(meta, &seen.silent) {
         tracing::warn!(shard, "replica change cancelled: a node that it needs is unreachable or low on disk space");
         propose(node.cluster(), MetaCommand::CancelChange { shard, rest_until_ms: None }).await?;
@@ -230,6 +229,14 @@ async fn begin_changes(node: &Arc<PlacementHandle>, meta: &MetaState, led_since:
     for store_id in planner::superseded(meta, &timed_out) {
         tracing::info!(store = store_id, "removing a lost store: its node has a new disk");
         propose(node.cluster(), MetaCommand::RemoveStore { store_id }).await?;
+    }
+    for (store_id, pressure) in planner::pressures(meta, &seen) {
+        tracing::info!(store = store_id, ?pressure, "the state of a disk that is fuller than the others has changed");
+        propose(node.cluster(), MetaCommand::SetDiskPressure { store_id, pressure }).await?;
+    }
+    for shard in planner::obstacles(meta, &seen) {
+        tracing::info!(shard, "replica change cancelled: it is in the way of a repair");
+        propose(node.cluster(), MetaCommand::CancelChange { shard, rest_until_ms: None }).await?;
     }
     for Wanted { shard, conf_ver, add, remove, reason, leader } in planner::plan(meta, &seen) {
         tracing::info!(shard, add = %json!(add), remove = %json!(remove), reason = %json!(reason), "replica change started");

@@ -96,20 +96,21 @@ pub fn next_step(workspace: &WorkspaceRecord, shard: u64, known: &MapState) -> O
     // A shard without a map gets its first one from its runner.
     known.generations.first()?;
     let decided = |g: &Generation| workspace.generations.iter().any(|d| d.generation == g.generation && d.rev == g.rev);
-    let oldest = workspace.generations.first()?.generation;
+    // Generation 1 is never pending. Like the history before it, it is only ever replaced by a higher revision.
+    let oldest = workspace.generations.first()?.generation.max(1);
     // What retention took off the front of the list is no matter of shards.
     let is_aborted = |g: &&Generation| g.rev <= workspace.decided_rev && g.generation > oldest && !decided(g);
     if let Some(aborted) = known.generations.iter().find(is_aborted) {
         return Some(Step::Unfence { generation: aborted.generation, rev: aborted.rev });
     }
-    let is_known = |d: &Generation| known.generations.contains(d);
+    let is_known = |d: &Generation| known.generations.iter().any(|g| g.generation == d.generation && g.rev >= d.rev);
     let map: Vec<Generation> = workspace.generations.iter().map(Generation::from).collect();
     if !map.iter().all(is_known) {
         return Some(Step::Open(map));
     }
     let pending = workspace.pending.as_ref()?;
     let rev = pending.generation.rev;
-    let must_accept = workspace.current_shards().contains(&shard);
+    let must_accept = workspace.fenced_shards().contains(&shard);
     match known.fence(pending.generation.generation, rev) {
         FenceState::Unknown => Some(Step::Fence(Generation::from(&pending.generation))),
         FenceState::Accepted => (must_accept && !pending.accepted.contains(&shard)).then_some(Step::Accept { rev }),

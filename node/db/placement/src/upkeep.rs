@@ -4,6 +4,7 @@ use crate::exclusion::Exclusion;
 use crate::handover::{hand_over, heirs};
 use crate::{PlacementHandle, metrics};
 use base::task;
+use cluster::disk::DiskUsage;
 use futures::future::{BoxFuture, join_all};
 use model::{ShardId, StoreId};
 use std::collections::{BTreeMap, HashMap};
@@ -43,6 +44,10 @@ pub fn leadership(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
             for group in node.cluster().groups().list() {
                 if !group.is_leader() {
                     leads_since.remove(&group.shard());
+                    continue;
+                }
+                // Another leader would begin the copy again.
+                if group.is_copying() {
                     continue;
                 }
                 let status = group.status();
@@ -142,6 +147,11 @@ pub fn disk(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
                 continue;
             };
             let free_bytes = volume.f_bavail.saturating_mul(volume.f_frsize);
+            // Without a reserve, disk space has no effect on placement.
+            if reserve_bytes > 0 {
+                let used_bytes = volume.f_blocks.saturating_sub(volume.f_bfree).saturating_mul(volume.f_frsize);
+                node.cluster().disk_state().set_usage(DiskUsage { size_bytes: used_bytes.saturating_add(free_bytes), used_bytes });
+            }
             // A file system that makes inodes as it needs them reports none at all.
             let free_inodes = (volume.f_files > 0).then_some(volume.f_favail);
             let usable_bytes = cluster::disk::usable_bytes(free_bytes, free_inodes, reserve_bytes);

@@ -3,12 +3,14 @@
 use crate::read::fragment_service::{KnownMap, ready};
 use crate::read::scatter::{sets_from_wire, sets_to_wire, shards_in_range};
 use crate::shard::LocalShard;
+use crate::shard::twin::Twin;
 use crate::{StorageHandle, removals};
 use base::task;
 use bytes::Bytes;
 use cluster::meta_client::{MetaError, newest};
 use cluster::peers::{header, request};
 use futures::future::{BoxFuture, join_all, try_join_all};
+use meta::state::WorkspaceRecord;
 use model::planted::{self, Bug};
 use model::time::format_time;
 use model::{Matcher, ShardId, StoreId, Timestamp};
@@ -81,6 +83,7 @@ struct Asked<'a> {
     end_ms: Timestamp,
     series: &'a [u32],
     ha_cluster: &'a str,
+    ha_filler: Option<&'a str>,
     removal: Option<u64>,
     meta_revision: u64,
 }
@@ -97,6 +100,7 @@ impl<'a> Asked<'a> {
             end_ms: i64::MAX,
             series: &[],
             ha_cluster: "",
+            ha_filler: None,
             removal: None,
             meta_revision: 0,
         }
@@ -114,6 +118,7 @@ impl<'a> Asked<'a> {
             end_ms: self.end_ms,
             series: self.series.to_vec(),
             ha_cluster: self.ha_cluster.to_owned(),
+            ha_filler: self.ha_filler.map(str::to_owned),
             removal: self.removal,
             meta_revision: self.meta_revision,
         }
@@ -228,13 +233,28 @@ async fn ask_leader(
 /// # Errors
 /// See [`AdminError`]: one that does not answer fails the call.
 pub async fn newest_sample(node: &Arc<StorageHandle>, workspace: &str) -> Result<Timestamp, AdminError> {
+    let replies = sample_bounds(node, workspace, WorkspaceRecord::current_shards).await?;
+    Ok(replies.into_iter().filter_map(|reply| reply.newest_ms).max().unwrap_or(Timestamp::MIN))
+}
+
+/// The lowest [`tsdb::Shard::oldest_held_ms`] in the oldest generation of a workspace, behind read barriers.
+///
+/// # Errors
+/// As [`newest_sample`].
+pub async fn oldest_sample(node: &Arc<StorageHandle>, workspace: &str) -> Result<Option<Timestamp>, AdminError> {
+    let replies = sample_bounds(node, workspace, WorkspaceRecord::oldest_shards).await?;
+    Ok(replies.into_iter().filter_map(|reply| reply.oldest_ms).min())
+}
+
+async fn sample_bounds(
+    node: &Arc<StorageHandle>,
+    workspace: &str,
+    shards_of: fn(&WorkspaceRecord) -> &[u64],
+) -> Result<Vec<AdminReply>, AdminError> {
     let known = node.cluster().meta().workspace(workspace).ok_or(AdminError::NoWorkspace)?;
-    let known_revision = known.record.decided_rev;
-    let kind = admin_request::Kind::NewestSample;
-    let asked = Asked::new(workspace, known_revision, kind);
+    let asked = Asked::new(workspace, known.record.decided_rev, admin_request::Kind::NewestSample);
     let deadline = Instant::now() + BARRIER_BUDGET;
-    let answers = known.record.current_shards().iter().map(|shard| ask_until(node, &asked, ShardId(*shard), deadline));
-    Ok(try_join_all(answers).await?.into_iter().filter_map(|reply| reply.newest_ms).max().unwrap_or(Timestamp::MIN))
+    try_join_all(shards_of(&known.record).iter().map(|shard| ask_until(node, &asked, ShardId(*shard), deadline))).await
 }
 
 /// Returns [`tsdb::Shard::election`] of a shard, behind a read barrier.
@@ -246,6 +266,13 @@ pub(crate) async fn ha_election(
 ) -> Result<Option<Bytes>, AdminError> {
     let asked = Asked { ha_cluster, ..Asked::new(workspace, 0, admin_request::Kind::HaElection) };
     Ok(ask_until(node, &asked, shard, Instant::now() + ELECTION_BUDGET).await?.ha_election)
+}
+
+/// Asks the leader of the `first` shard for the turn to fill the gaps of an HA election, and returns whether `twin` has it.
+pub(crate) async fn take_ha_turn(node: &Arc<StorageHandle>, workspace: &str, first: ShardId, twin: &Twin) -> Result<bool, AdminError> {
+    let kind = admin_request::Kind::HaElection;
+    let asked = Asked { ha_cluster: &twin.cluster, ha_filler: Some(&twin.replica), ..Asked::new(workspace, 0, kind) };
+    Ok(ask_until(node, &asked, first, Instant::now() + ELECTION_BUDGET).await?.has_ha_turn)
 }
 
 /// Waits until all shards of a workspace have followed the removals that were decided before the call.
@@ -404,13 +431,13 @@ pub fn serve<'a>(node: &'a Arc<StorageHandle>, request: &'a AdminRequest, left: 
                 ready(node, &local, KnownMap::ANY, deadline).await.map_err(|e| Status::unavailable(e.to_string()))?;
                 let newest_ms = local.shard.newest_sample_ms();
                 let Some(day) = Day::of(request.start_ms).filter(|_| !request.series.is_empty()) else {
-                    return Ok(AdminReply { newest_ms, ..AdminReply::default() });
+                    return Ok(AdminReply { newest_ms, oldest_ms: local.shard.oldest_held_ms(), ..AdminReply::default() });
                 };
                 let series = request.series.clone();
                 let told = task::blocking(move || local.shard.newest_on(day, &series)).await;
                 let told = told.map_err(|e| Status::unavailable(e.to_string()))?.map_err(|e| Status::unavailable(e.to_string()))?;
                 let series = told.into_iter().map(|(series, newest_ms)| SeriesNewest { series, newest_ms }).collect();
-                Ok(AdminReply { newest_ms, series, ha_election: None })
+                Ok(AdminReply { newest_ms, series, ..AdminReply::default() })
             }
             admin_request::Kind::FollowRemovals => {
                 let deadline = Instant::now() + left;
@@ -425,7 +452,12 @@ pub fn serve<'a>(node: &'a Arc<StorageHandle>, request: &'a AdminRequest, left: 
             }
             admin_request::Kind::HaElection => {
                 ready(node, &local, KnownMap::ANY, Instant::now() + left).await.map_err(|e| Status::unavailable(e.to_string()))?;
-                Ok(AdminReply { ha_election: local.shard.election(&request.ha_cluster), ..AdminReply::default() })
+                let has_ha_turn = match &request.ha_filler {
+                    Some(_) if !local.group.is_leader() => return Err(Status::unavailable("the replica is not the leader")),
+                    Some(replica) => local.ha_turns.take(Instant::now(), &request.ha_cluster, replica),
+                    None => false,
+                };
+                Ok(AdminReply { ha_election: local.shard.election(&request.ha_cluster), has_ha_turn, ..AdminReply::default() })
             }
         }
     })

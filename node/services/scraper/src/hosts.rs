@@ -112,7 +112,7 @@ mod tests {
         let store = |(store_id, address): (u64, &&str)| {
             let (incarnation, name, zone, http_address) = Default::default();
             let report = StoreReport { incarnation, name, zone, rpc_address: (*address).to_owned(), http_address, level: 0, groups_max: 0 };
-            (store_id, StoreRecord { store_id, report, reported_ms: 0, is_draining: false, synced: 0, disk: None })
+            (store_id, StoreRecord { store_id, report, reported_ms: 0, is_draining: false, synced: 0, disk: None, pressure: None })
         };
         MetaState { stores: (1..).zip(addresses).filter(|(_, address)| !address.is_empty()).map(store).collect(), ..MetaState::default() }
     }

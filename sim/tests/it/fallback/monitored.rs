@@ -231,12 +231,9 @@ impl<'c> Monitored<'c> {
             let expected: Vec<_> = times.iter().flat_map(|time| [(time.start + page_ms, true), (time.end + resolve_ms, false)]).collect();
             let sent = notifications.remove(&(alert.to_owned(), target.to_string())).unwrap_or_default();
             let latest_ms = DELAY_MS_MAX + 2 * INTERVAL_MS;
-            let is_right =
-                |(sent, due): (&(i64, bool), &(i64, bool))| sent.1 == due.1 && (-INTERVAL_MS..=latest_ms).contains(&(sent.0 - due.0));
-            assert!(
-                sent.len() == expected.len() && sent.iter().zip(&expected).all(is_right),
-                "{alert} {target}: {sent:?}, not {expected:?}"
-            );
+            let mut pairs = sent.iter().zip(&expected);
+            let is_right = pairs.all(|(sent, due)| sent.1 == due.1 && (-INTERVAL_MS..=latest_ms).contains(&(sent.0 - due.0)));
+            assert!(sent.len() == expected.len() && is_right, "{alert} {target}: {sent:?}, not {expected:?}");
         }
         let beating = notifications.remove(&("Beating".to_owned(), String::new())).unwrap();
         assert!(matches!(beating[..], [(_, true)]), "a frozen alert neither resolves nor pages again: {beating:?}");

@@ -8,7 +8,7 @@ use crate::head::EncodedPage;
 use crate::import::{BatchSeries, HaReplica};
 use crate::rows::labels_of;
 use crate::shard::apply::Fault;
-use crate::state::{ImportSource, Minutes, Replicated, SeriesOwner, hour_of, minute_of};
+use crate::state::{ImportSource, Minutes, OperatorClaim, Replicated, SeriesOwner, hour_of, minute_of};
 use model::Timestamp;
 use model::replicas::COVERED_MS_MAX;
 use std::collections::BTreeMap;
@@ -57,7 +57,9 @@ pub(super) struct Comparison {
     /// The minutes with stored samples that may be from elsewhere.
     pub(super) foreign: Hours,
     /// Whether an election has decided.
-    pub(super) is_by_election: bool,
+    is_by_election: bool,
+    /// The shard of the Prometheus Operator that this election belongs to.
+    operator_shard: Option<u32>,
 }
 
 impl Comparison {
@@ -110,12 +112,12 @@ impl Importer<'_> {
         } else {
             times.duplicates()
         };
-        Ok(Comparison { duplicates, foreign, is_by_election: false })
+        Ok(Comparison { duplicates, foreign, ..Comparison::default() })
     }
 
     /// Adds to the duplicates of a backlog whose labels repeat the name of its replica.
     ///
-    /// The other replica may have other series, so the spans of the election decide. Those of the elected replica grow by its backlog.
+    /// The other replica may have other series, so the spans of the election decide. Those of the sender grow by what it stores.
     pub(super) fn compare_with_election(
         &mut self,
         state: &mut Replicated,
@@ -133,15 +135,18 @@ impl Importer<'_> {
         let is_elected = state.elections.elected_replica(cluster).is_some_and(|elected| HaReplica::id(elected, key) == replica);
         let mut times = Vec::new();
         series.pages.iter().try_for_each(|page| self.coder.decode_times(page.times, page.count, &mut times))?;
+        let is_open = |t: &Timestamp| state.elections.spans(cluster).is_some_and(|spans| spans.is_open(replica, is_elected, *t));
+        let open: Vec<_> = times.iter().copied().filter(is_open).collect();
+        state.elections.add_spans(cluster, replica, open);
         if is_elected && let Some(last_ms) = times.last() {
-            state.elections.add_spans(cluster, replica, times.iter().copied());
             state.elections.cover(cluster, *last_ms);
-            self.shard.told.elections(state, cluster);
         }
+        self.shard.told.elections(state, cluster);
         let spans = state.elections.spans(cluster);
         times.retain(|t| spans.is_some_and(|spans| !spans.is_open(replica, is_elected, *t)) || comparison.is_duplicate(*t, false));
         comparison.duplicates = times;
         comparison.is_by_election = true;
+        comparison.operator_shard = state.operator_shard(cluster);
         Ok(())
     }
 
@@ -167,10 +172,11 @@ impl Importer<'_> {
     }
 
     /// Lets the sender of a backlog go on with a series whose newest sample it has just stored at `last_ms`, although it may be a standby.
-    pub(super) fn claim(&self, state: &mut Replicated, series: &BatchSeries<'_>, sid: u32, last_ms: Timestamp) {
-        let Some(replica) = replica_of(series).filter(|_| state.rules_version >= RulesVersion::V7 && state.kept.is_enabled()) else {
-            return;
-        };
+    /// If an election has decided, the series goes on to follow that.
+    pub(super) fn claim(&self, state: &mut Replicated, series: &BatchSeries<'_>, comparison: &Comparison, sid: u32, last_ms: Timestamp) {
+        let of_election = comparison.operator_shard.map(|shard| OperatorClaim::new(shard, None).id());
+        let owner = if comparison.is_by_election { of_election } else { replica_of(series) };
+        let Some(replica) = owner.filter(|_| state.rules_version >= RulesVersion::V7 && state.kept.is_enabled()) else { return };
         let newest_ms = self.shard.with_head(|head| head.line(head.slot_of_sid(sid)?)?.latest_ms());
         if newest_ms == Some(last_ms) && state.kept.owner(sid, replica) != SeriesOwner::Sender {
             Arc::make_mut(&mut state.kept).claim(sid, replica, state.time_ms);

@@ -81,6 +81,28 @@ fn c10_backlogs_that_overlap_by_one_scrape_in_each_request_store_it_once() {
     assert_shared_series_is_stored_once(0, vec![(1, 12), (1, 7)]);
 }
 
+#[test]
+fn c10_a_sample_that_is_too_old_needs_no_other_shard_and_no_turn() {
+    let (mut replica, now_ms) = (with_defaults(), T0 + RETURN * MINUTE_MS);
+    send(&mut replica, 0, &named(0), RETURN..RETURN + 1, now_ms);
+    let waits = |age_ms: i64| {
+        let (rows, twin) = (encode_rows(&[(named(0), now_ms - age_ms, 1.0)]), Twin { cluster: "eu", replica: "a" });
+        [replica.shard.must_consult(now_ms, twin, &rows, false), replica.shard.fills_gap(now_ms, "eu", &rows)]
+    };
+    assert_eq!([0, 1000, HOUR, 4 * HOUR].map(waits), [[false, false], [true, false], [true, true], [false, false]]);
+}
+
+#[test]
+fn c10_a_standby_whose_samples_may_shorten_the_timeout_wins_no_election_unasked() {
+    let mut replica = with_defaults();
+    send(&mut replica, 0, &named(0), 0..1, T0);
+    let consults = |after_ms: i64| {
+        let rows = encode_rows(&[(named(1), T0 + after_ms, 1.0)]);
+        replica.shard.must_consult(T0 + after_ms, Twin { cluster: "eu", replica: "b" }, &rows, false)
+    };
+    assert_eq!([15_000, 45_000].map(consults), [false, true]);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 48, max_shrink_iters: 200, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 

@@ -1,6 +1,7 @@
 //! HA replicas that lag, meet a resharding, or send different series (`invariants.md` C10).
 
 mod generated;
+mod one_sided;
 mod workspace;
 
 use super::*;
@@ -140,10 +141,9 @@ fn c10_a_lagging_replica_and_a_rare_job_are_not_unmatched() {
 }
 
 #[test]
-fn c10_any_replica_of_any_operator_shard_fills_the_time_before_a_new_series_once() {
+fn c10_the_standby_of_any_operator_shard_fills_the_time_before_a_new_series_once() {
     let replicas = ["k8s-0", "k8s-1", "k8s-shard-1-0", "k8s-shard-1-1"];
-    // The elected replica, or one of the other shard, begins the series.
-    for (first, late) in [0, 2].into_iter().flat_map(|first| (1..4).filter(move |late| *late != first).map(move |late| (first, late))) {
+    for (first, late) in [(0, 1), (2, 3)] {
         let mut workspace = HaWorkspace::new(RulesVersion::V7, &[]);
         workspace.apply_to_all(&entry::set_ha_keep_unmatched(true));
         let now_ms = 20 * SCRAPE;
@@ -154,6 +154,49 @@ fn c10_any_replica_of_any_operator_shard_fills_the_time_before_a_new_series_once
             times.map(|t| workspace.write(replicas[replica], T0 + now_ms, 1..2, counter(t, t))).sum()
         };
         assert_eq!([backlog(late, 7000), backlog(first, 0), backlog(late, 1000)], [19, 0, 0], "{first} and {late}");
+    }
+}
+
+#[test]
+fn c10_a_series_that_moves_between_operator_shards_waits_only_until_its_next_sample_is_overdue() {
+    for (from, to, lost) in [("k8s-0", "k8s-shard-1-0", 0), ("k8s-shard-1-0", "k8s-0", 3), ("k8s-shard-1-0", "k8s-shard-2-1", 3)] {
+        let mut workspace = HaWorkspace::new(RulesVersion::V7, &[]);
+        workspace.apply_to_all(&entry::set_ha_keep_unmatched(true));
+        for n in 0..16 {
+            workspace.scrape(from, n * SCRAPE, 0..1);
+            workspace.scrape(to, n * SCRAPE, 1..2);
+            workspace.scrape(if n < 8 { from } else { to }, n * SCRAPE, 2..3);
+            workspace.restore_from_checkpoints();
+        }
+        assert_eq!([0, 1, 2].map(|number| workspace.samples(number).len()), [16, 16, 16 - lost], "from {from} to {to}");
+    }
+}
+
+#[test]
+fn c10_a_series_that_its_operator_shard_has_ended_passes_to_another_at_once() {
+    let mut workspace = HaWorkspace::new(RulesVersion::V7, &[]);
+    workspace.apply_to_all(&entry::set_ha_keep_unmatched(true));
+    workspace.scrape("k8s-shard-1-0", 0, 0..1);
+    assert_eq!(workspace.scrape("k8s-0", 1000, 0..1), 0);
+    workspace.write(
+        "k8s-shard-1-0",
+        T0 + SCRAPE,
+        0..1,
+        Sample { timestamp_ms: T0 + SCRAPE, value: f64::from_bits(model::sample::STALE_NAN_BITS) },
+    );
+    assert_eq!(workspace.scrape("k8s-0", SCRAPE + 1000, 0..1), 1);
+}
+
+#[test]
+fn c10_a_replica_whose_series_another_operator_shard_writes_is_not_behind() {
+    for (writer, pair) in [("k8s-shard-1-0", ["k8s-0", "k8s-1"]), ("k8s-0", ["k8s-shard-1-0", "k8s-shard-1-1"])] {
+        let mut workspace = HaWorkspace::new(RulesVersion::V7, &[]);
+        workspace.apply_to_all(&entry::set_ha_keep_unmatched(true));
+        let cluster = model::replicas::cluster_of_operator_shard("eu", pair[0]).unwrap_or("eu".into());
+        for n in 0..16 {
+            assert_eq!([writer, pair[0], pair[1]].map(|replica| workspace.scrape(replica, n * SCRAPE, 0..1)), [1, 0, 0]);
+            assert_eq!(workspace.shards[0].told.elected_replica(&cluster).as_deref(), Some(pair[0]), "scrape {n}");
+        }
     }
 }
 

@@ -154,7 +154,8 @@ fn c16_elections_take_series_memory_until_they_have_been_silent_for_a_week() {
         (0..100).filter(|pair| replica.shard.election(&pair.to_string()).is_some()).count()
     };
     assert_eq!([elections_after(167), elections_after(169)], [100, 10]);
-    assert!(replica.shard.told.election_bytes() < bytes / 9);
+    // Both copies of each remaining election have two more spans, of 24 bytes.
+    assert!(replica.shard.told.election_bytes() <= bytes / 10 + 10 * 2 * 2 * 24);
 }
 
 #[test]

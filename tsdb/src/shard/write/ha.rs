@@ -12,7 +12,7 @@ use crate::record::Content;
 use crate::rows::labels_of;
 use crate::shard::apply::Fault;
 use crate::shard::judge::Newest;
-use crate::state::{ElectionTimes, HandoverIndexes, Replicated, SeriesOwner, Spans, places};
+use crate::state::{ElectionTimes, HandoverIndexes, OperatorClaim, Replicated, SeriesOwner, Spans, places};
 use model::{Labels, Timestamp};
 use std::sync::Arc;
 
@@ -20,9 +20,9 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::shard) enum HaRole {
     Elected,
-    /// Only the series that it owns take its samples.
+    /// Only the series that it owns take its samples, and those that the elected replica is known to lack.
     Standby,
-    /// A standby whose part has only the rows that the leader has found unmatched, or that scrapes other targets. It becomes their owner.
+    /// A standby whose part has only the rows that the leader has found unmatched. It becomes their owner.
     Claiming,
 }
 
@@ -30,6 +30,8 @@ pub(in crate::shard) enum HaRole {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HaSender {
     replica: u64,
+    /// See [`Replicated::operator_shard`].
+    operator_shard: Option<u32>,
     pub(super) role: HaRole,
     pub(super) times: ElectionTimes,
     /// The index of the handover to the elected replica.
@@ -52,24 +54,38 @@ impl HaSender {
         let handover = state.handovers.latest(twin.cluster);
         let fills_gaps = role != HaRole::Claiming || state.rules_version >= RulesVersion::V7;
         let deposed_by = if fills_gaps { state.handovers.deposing(twin.cluster, replica) } else { HandoverIndexes::default() };
+        let operator_shard = state.operator_shard(twin.cluster);
         let is_examined = match role {
-            HaRole::Elected => times.failover_ms.is_some() || !state.kept.is_empty() || handover.is_some(),
+            HaRole::Elected => operator_shard.is_some() || times.failover_ms.is_some() || !state.kept.is_empty() || handover.is_some(),
             HaRole::Standby => state.kept.has_owner(replica) || deposed_by[0].is_some(),
             HaRole::Claiming => state.kept.is_enabled(),
         };
-        is_examined.then_some(Self { replica, role, times, handover, deposed_by })
+        is_examined.then_some(Self { replica, operator_shard, role, times, handover, deposed_by })
     }
 
     /// Returns the spans that limit the series whose labels name the sender.
     pub(super) fn spans(&self, state: &Replicated, cluster: &str) -> Option<Spans> {
+        state.elections.spans(cluster).filter(|_| self.role != HaRole::Claiming && state.rules_version >= RulesVersion::V7).cloned()
+    }
+
+    /// Whether a sample at `t` may be from a target with old timestamps, which the earlier replicas had not reached when they were
+    /// elected. That is so if the sender is current, has passed them, and continues a series that ends at `newest_ms`.
+    fn may_have_old_timestamp(&self, state: &Replicated, t: Timestamp, newest_ms: Option<Timestamp>) -> bool {
         let ElectionTimes { progress_ms, failover_ms, timeout_ms, .. } = self.times;
-        let is_limited = match self.role {
-            // A target can have old timestamps, so this ends when the sender is current and has passed its predecessor.
-            HaRole::Elected => progress_ms <= failover_ms.max(Some(state.time_ms.saturating_sub(timeout_ms))),
-            HaRole::Standby => true,
-            HaRole::Claiming => false,
-        };
-        state.elections.spans(cluster).filter(|_| is_limited && state.rules_version >= RulesVersion::V7).cloned()
+        let is_current = progress_ms > failover_ms.max(Some(state.time_ms.saturating_sub(timeout_ms)));
+        self.role == HaRole::Elected && is_current && newest_ms < Some(t) && Some(t) <= failover_ms
+    }
+
+    /// Returns the owner of a series as the sender's election sees it, and the claim to it of any other shard of the Operator.
+    fn owner(&self, state: &Replicated, sid: u32) -> (SeriesOwner, Option<OperatorClaim>) {
+        match state.kept.owner(sid, self.replica) {
+            SeriesOwner::Elected if self.operator_shard.is_some() => (SeriesOwner::Other, None),
+            SeriesOwner::Other if state.rules_version >= RulesVersion::V7 => match state.kept.operator_claim(sid) {
+                Some(claim) if Some(claim.shard) == self.operator_shard => (SeriesOwner::Elected, None),
+                claim => (SeriesOwner::Other, claim),
+            },
+            owner => (owner, None),
+        }
     }
 
     /// Whether a sample conflicts with the `newest` of its series, which another replica has sent.
@@ -89,10 +105,19 @@ impl HaSender {
 
 impl Writer<'_> {
     /// Whether another replica covers `t` with a series of its own, because a label names each replica.
-    fn repeats(&self, state: &Replicated, sender: &HaSender, t: Timestamp, labels: impl FnOnce() -> Option<Labels>) -> bool {
-        let is_named = |labels: Labels| HaReplica::is_named_in(&labels, sender.replica, state.map.placement_key);
-        let is_closed = |spans: &Spans| !spans.is_open(sender.replica, sender.role == HaRole::Elected, t);
-        self.ha_spans.as_ref().is_some_and(is_closed) && labels().is_some_and(is_named)
+    fn repeats(&self, state: &Replicated, t: Timestamp, newest_ms: Option<Timestamp>, labels: impl FnOnce() -> Option<Labels>) -> bool {
+        let (Some(sender), Some(spans)) = (&self.ha, &self.ha_spans) else { return false };
+        !spans.is_open(sender.replica, sender.role == HaRole::Elected, t)
+            && !sender.may_have_old_timestamp(state, t, newest_ms)
+            && labels().is_some_and(|labels| HaReplica::is_named_in(&labels, sender.replica, state.map.placement_key))
+    }
+
+    /// Whether a standby may claim a series that [`ElectionTimes::lacks`], with a sample at `t`.
+    fn may_claim(&self, state: &Replicated, placement: u64, t: Timestamp, labels: impl FnOnce() -> Option<Labels>) -> bool {
+        let Some(sender) = self.ha.filter(|_| state.rules_version >= RulesVersion::V7 && state.kept.is_enabled()) else { return false };
+        // The elected replica probably sends such a series too, with its own name.
+        let is_unnamed = |labels: Labels| !HaReplica::is_named_in(&labels, sender.replica, state.map.placement_key);
+        !self.is_near_other_shard(state, sender, placement, t) && labels().is_some_and(is_unnamed)
     }
 
     /// Whether all rows of the part are meant to be stored.
@@ -120,9 +145,19 @@ impl Writer<'_> {
         // Replicas need not agree on a sample of a day that retention has dropped.
         let newest = known_newest(state, line).filter(|(newest_ms, _)| *newest_ms >= state.known_from_ms());
         let t = sample.timestamp_ms;
-        let owner = state.kept.owner(series.sid, sender.replica);
+        let (owner, rival_claim) = sender.owner(state, series.sid);
+        let newest_ms = newest.map(|(newest_ms, _)| newest_ms);
+        self.ha_previous_ms = newest_ms;
+        if owner == SeriesOwner::Other && state.rules_version >= RulesVersion::V7 {
+            self.ha_reached_ms = self.ha_reached_ms.max(Some(t.min(state.time_ms)));
+        }
         let offer = SeriesOffer { head, slot, sid: series.sid, placement: series.placement, owner, newest, sample };
-        if owner != SeriesOwner::Sender && self.repeats(state, &sender, t, || Some(self.shard.labels_of_series(series))) {
+        // A shard of the Operator keeps a series until it ends it, or its next sample is overdue.
+        let has_ended = newest.is_some_and(|(_, content)| content.is_some_and(Content::is_stale));
+        let is_claimed =
+            |claim: OperatorClaim| !has_ended && newest_ms > Some(t.saturating_sub(claim.interval_ms() + sender.times.timeout_ms));
+        let labels = || Some(self.shard.labels_of_series(series));
+        if rival_claim.is_some_and(is_claimed) || (owner != SeriesOwner::Sender && self.repeats(state, t, newest_ms, labels)) {
             return Ok(self.count_deduplicated(true, sample.content));
         }
         // The series of a standby have gaps too, from version 7 of the write rules on.
@@ -140,6 +175,13 @@ impl Writer<'_> {
                 return Ok(self.count_deduplicated(true, sample.content));
             }
         }
+        // A successor with a backlog writes samples from before it took over, but each series that it writes gets a gap.
+        let is_lacking = || {
+            sender.times.lacks(newest_ms, t)
+                && sender.handover.is_some_and(|at| !state.handovers.0[at].gaps.contains_key(&series.sid))
+                && !sender.conflicts(newest, sample)
+                && self.may_claim(state, series.placement, t, || Some(self.shard.labels_of_series(series)))
+        };
         let is_covered = match (owner, sender.role) {
             // The series is about to move, and its next shard may take another replica.
             (_, HaRole::Standby | HaRole::Claiming)
@@ -154,6 +196,7 @@ impl Writer<'_> {
                 let newest = newest.map(|(newest_ms, content)| (newest_ms, content.filter(|_| newest_ms <= failover_ms)));
                 sender.conflicts(newest, sample) || self.is_covered_elsewhere(state, series.placement, t)
             }),
+            (SeriesOwner::Elected, HaRole::Standby | HaRole::Claiming) if is_lacking() => false,
             (_, HaRole::Standby) => true,
             // Another replica may have written the series since the leader looked.
             (_, HaRole::Claiming) => newest.is_some_and(|(newest_ms, _)| t < newest_ms.saturating_add(sender.times.timeout_ms)),
@@ -165,7 +208,14 @@ impl Writer<'_> {
     pub(super) fn deduplicates_first(&mut self, state: &Replicated, created: Created<'_>, sample: OfferedSample) -> bool {
         let Some(sender) = self.ha else { return false };
         let t = sample.timestamp_ms;
-        let is_covered = self.repeats(state, &sender, t, || labels_of(created.labels).ok())
+        self.ha_previous_ms = None;
+        let labels = || labels_of(created.labels).ok();
+        let claims = sender.role == HaRole::Standby
+            && !sender.precedes_handover(state, t)
+            && sender.times.lacks(None, t)
+            && self.may_claim(state, created.placement, t, labels);
+        let sender = if claims { HaSender { role: HaRole::Claiming, ..sender } } else { sender };
+        let is_covered = self.repeats(state, t, None, labels)
             || !self.may_begin_series(state, sender, created.placement, t)
             || self.is_covered_elsewhere(state, created.placement, t);
         self.count_deduplicated(is_covered, sample.content)
@@ -195,21 +245,36 @@ impl Writer<'_> {
         let Some(sender) = &self.ha else { return false };
         Some(before_ms) <= sender.times.failover_ms
             || sender.precedes_handover(state, before_ms)
-            || head.series(slot).is_some_and(|series| state.kept.owner(series.sid, sender.replica) == SeriesOwner::Other)
+            || head.series(slot).is_some_and(|series| sender.owner(state, series.sid).0 == SeriesOwner::Other)
     }
 
-    /// Updates the gap and the owner of a series, after it has taken a sample.
+    /// Updates the gap and the owner of a series, after it has taken a sample at `t`.
     #[inline]
-    pub(super) fn note_owner(&mut self, state: &mut Replicated, head: &Head, slot: u32) {
-        let Some(sender) = &self.ha else { return };
+    pub(super) fn note_owner(&mut self, state: &mut Replicated, head: &Head, slot: u32, t: Timestamp) {
+        let Some(sender) = self.ha else { return };
         let Some(series) = head.series(slot) else { return };
-        if let Some(change) = self.gap_change.take() {
-            change.apply(state, series.sid);
-            if change.is_backlog {
-                return;
-            }
+        let owner = state.kept.owner(series.sid, sender.replica);
+        if sender.role == HaRole::Standby
+            && self.ha_spans.as_ref().is_some_and(|spans| spans.has_gap(t..=t))
+            && HaReplica::is_named_in(&self.shard.labels_of_series(series), sender.replica, state.map.placement_key)
+        {
+            self.filled_ms.push(t);
         }
-        match (state.kept.owner(series.sid, sender.replica), sender.role) {
+        let is_backlog = self.gap_change.take().inspect(|change| change.apply(state, series.sid)).is_some_and(|change| change.is_backlog);
+        if let Some(shard) = sender.operator_shard
+            && (if is_backlog { owner == SeriesOwner::Elected } else { sender.role == HaRole::Elected })
+        {
+            let own = state.kept.operator_claim(series.sid).filter(|claim| claim.shard == shard);
+            let previous_ms = self.ha_previous_ms.filter(|ms| own.is_some() && *ms < t && !self.changes_replica(state, head, slot, *ms));
+            let measured = previous_ms.map(|previous_ms| OperatorClaim::new(shard, Some(t.abs_diff(previous_ms))));
+            let claim = measured.or(own).unwrap_or(OperatorClaim::new(shard, None));
+            if own != Some(claim) {
+                Arc::make_mut(&mut state.kept).claim(series.sid, claim.id(), state.time_ms);
+            }
+            return;
+        }
+        match (owner, sender.role) {
+            _ if is_backlog => {}
             (SeriesOwner::Sender, HaRole::Elected) if state.rules_version >= RulesVersion::V7 => {
                 Arc::make_mut(&mut state.kept).release(series.sid);
             }

@@ -117,7 +117,7 @@ impl Writer<'_> {
     }
 
     /// Whether a resharding has put a neighboring sample in another shard, where it cannot be compared.
-    fn is_near_other_shard(&self, state: &Replicated, sender: HaSender, placement: u64, t: Timestamp) -> bool {
+    pub(super) fn is_near_other_shard(&self, state: &Replicated, sender: HaSender, placement: u64, t: Timestamp) -> bool {
         let scrape_ms = sender.times.scrape_ms;
         [t.saturating_sub(scrape_ms), t.saturating_add(scrape_ms)].into_iter().any(|t| self.is_elsewhere(state, placement, t))
     }

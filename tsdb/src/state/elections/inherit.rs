@@ -5,8 +5,8 @@
 //! ```
 
 use super::tenure::ahead_ms;
-use super::{Coverage, Elections, Failover, Followed, ScrapeInterval, Spans, Tenure, skipped_ms};
-use crate::entry::RulesVersion;
+use super::{Coverage, Elections, Failover, Followed, SILENT_MS, ScrapeInterval, Spans, Tenure, skipped_ms};
+use crate::entry::{RulesVersion, Twin};
 use crate::error::Corruption;
 use crate::wire::{Reader, put_bytes};
 use model::Timestamp;
@@ -31,6 +31,10 @@ impl InheritedElection {
 
     pub(crate) fn replica(&self) -> &str {
         &self.0.replica
+    }
+
+    pub(crate) fn spans(&self) -> &Spans {
+        &self.0.spans
     }
 
     /// Whether the replicas that were elected so far have come near the sample time `t`. `timeout_ms` is the user's failover timeout.
@@ -71,6 +75,13 @@ impl Elections {
         }
     }
 
+    /// Whether a part of `twin` may win the election at `now_ms`. That of a standby can show the scrape interval, and so shorten the timeout.
+    pub(crate) fn may_win(&self, now_ms: Timestamp, twin: Twin<'_>) -> bool {
+        let is_overdue = |followed: &Followed| followed.is_silent(now_ms, Failover::Fixed(SILENT_MS));
+        self.is_vacant(now_ms, twin.cluster)
+            || (self.needs_standby_samples(twin) && self.clusters.get(twin.cluster).is_some_and(is_overdue))
+    }
+
     /// Adopts the election of another shard, unless this shard has an active replica or has heard its own one later. From version 7 of the
     /// write rules on, a replica that has stayed behind also yields to one that is current.
     pub(crate) fn inherit(
@@ -89,7 +100,7 @@ impl Elections {
             return;
         };
         let skipped_ms = skipped_ms(own.timeout_ms(self.failover));
-        other.spans.0.iter().for_each(|span| own.spans.add(*span, skipped_ms));
+        own.spans.add(&other.spans.0, skipped_ms);
         other.spans.clone_from(&own.spans);
         let is_current = other.tenure.behind_since_ms.is_none() && !other.is_silent(now_ms, self.failover);
         let is_overtaken = version >= RulesVersion::V7 && is_current && own.tenure.has_stayed_behind(now_ms);
@@ -122,7 +133,6 @@ impl Elections {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entry::Twin;
 
     #[test]
     fn c10_a_replica_that_has_caught_up_in_another_shard_is_not_overtaken_from_version_7_on() {

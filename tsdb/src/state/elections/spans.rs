@@ -11,11 +11,12 @@ use super::Elections;
 use crate::error::Corruption;
 use crate::wire::{Reader, put_bytes, put_varint, put_zigzag};
 use model::Timestamp;
+use std::ops::RangeInclusive;
 
 /// Beyond this number, the second span takes in the time of the first.
 const SPANS_MAX: usize = 16;
 
-/// A time in which one replica was elected and skipped nothing.
+/// A time in which one replica skipped nothing, and was elected or has filled a gap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Span {
     /// The hash of its name.
@@ -34,15 +35,28 @@ impl Spans {
         self.0.iter().find(|span| t <= span.last_ms).map_or(is_elected, |span| t < span.first_ms || span.replica == replica)
     }
 
-    /// Whether `t` is in a gap of more than `skipped_ms`. The last gap ends at `now_ms`.
-    pub(crate) fn is_skipped(&self, t: Timestamp, skipped_ms: i64, now_ms: Timestamp) -> bool {
-        let (before, after) = self.0.split_at(self.0.partition_point(|span| span.last_ms < t));
-        let end_ms = after.first().map_or(now_ms, |span| span.first_ms);
-        t < end_ms && before.last().is_none_or(|span| end_ms.saturating_sub(span.last_ms) > skipped_ms)
+    /// Whether any of `times_ms` is before the last span, and in none.
+    pub(crate) fn has_gap(&self, times_ms: RangeInclusive<Timestamp>) -> bool {
+        let mut from_ms = *times_ms.start();
+        self.0.iter().any(|span| {
+            let is_gap = from_ms < span.first_ms && from_ms <= *times_ms.end();
+            from_ms = from_ms.max(span.last_ms.saturating_add(1));
+            is_gap
+        })
     }
 
-    /// Adds the time of `span` that no other one has. Spans of one replica are joined unless more than `skipped_ms` lies between them.
-    pub(super) fn add(&mut self, mut span: Span, skipped_ms: i64) {
+    /// Whether `t` is between the last span and `now_ms`, and those are more than `skipped_ms` apart.
+    pub(crate) fn is_after_silence(&self, t: Timestamp, skipped_ms: i64, now_ms: Timestamp) -> bool {
+        t < now_ms && self.0.last().is_none_or(|span| span.last_ms < t && now_ms.saturating_sub(span.last_ms) > skipped_ms)
+    }
+
+    /// Adds the time of `spans` that no other one has. Spans of one replica are joined unless more than `skipped_ms` lies between them.
+    pub(super) fn add(&mut self, spans: &[Span], skipped_ms: i64) {
+        spans.iter().for_each(|span| self.insert(*span));
+        self.join(skipped_ms);
+    }
+
+    fn insert(&mut self, mut span: Span) {
         let mut at = self.0.partition_point(|known| known.last_ms < span.first_ms);
         loop {
             let Some(known) = self.0.get(at).copied().filter(|known| known.first_ms <= span.last_ms) else {
@@ -58,6 +72,9 @@ impl Spans {
             }
             (span.first_ms, at) = (known.last_ms + 1, at + 1);
         }
+    }
+
+    fn join(&mut self, skipped_ms: i64) {
         self.0.dedup_by(|next, span| {
             let is_joined = next.replica == span.replica && next.first_ms.saturating_sub(span.last_ms) <= skipped_ms;
             if is_joined {
@@ -139,7 +156,7 @@ mod tests {
     #[test]
     fn c16_the_oldest_spans_are_joined_and_their_time_stays_closed() {
         let mut spans = Spans::default();
-        (0..40).for_each(|n| spans.add(Span { replica: 1, first_ms: 10 * n, last_ms: 10 * n }, 5));
+        (0..40).for_each(|n| spans.add(&[Span { replica: 1, first_ms: 10 * n, last_ms: 10 * n }], 5));
         assert_eq!((spans.0.len(), [-1, 0, 5, 385].map(|t| spans.is_open(2, false, t))), (SPANS_MAX, [true, false, false, true]));
     }
 
@@ -150,11 +167,13 @@ mod tests {
         fn c10_each_time_belongs_to_the_first_replica_that_has_written_it(added in vec((0..3u64, 0..60i64, 0..20i64), 0..8)) {
             let mut spans = Spans::default();
             for &(replica, first_ms, length_ms) in &added {
-                spans.add(Span { replica, first_ms, last_ms: first_ms + length_ms }, 1);
+                spans.add(&[Span { replica, first_ms, last_ms: first_ms + length_ms }], 1);
             }
             let newest_ms = added.iter().map(|one| one.1 + one.2).max();
             for t in 0..90 {
                 let owner = added.iter().find(|one| (one.1..=one.1 + one.2).contains(&t)).map(|one| one.0);
+                prop_assert_eq!(spans.has_gap(t..=t), owner.is_none() && Some(t) < newest_ms);
+                prop_assert_eq!(spans.has_gap(t..=t + 5), (t..=t + 5).any(|t| spans.has_gap(t..=t)));
                 prop_assert_eq!(spans.is_open(0, true, t), owner.is_none_or(|owner| owner == 0));
                 prop_assert_eq!(spans.is_open(0, false, t), owner.is_none_or(|owner| owner == 0) && Some(t) <= newest_ms);
             }

@@ -81,6 +81,17 @@ impl ElectionTimes {
         (is_catching_up && !awaited_ms.is_empty()).then_some(awaited_ms)
     }
 
+    /// Whether a standby may append a sample at `t` to a series that ends at `newest_ms`, without waiting for the elected replica.
+    ///
+    /// That one must not have written the series since it took over. Unless the sample leaves no gap, it must also have passed `t`,
+    /// because the series may have a long interval. Half a timeout allows for series that arrive later than others.
+    pub(crate) fn lacks(&self, newest_ms: Option<Timestamp>, t: Timestamp) -> bool {
+        let has_passed = self.progress_ms >= Some(t.saturating_add(self.timeout_ms / 2));
+        let Some(newest_ms) = newest_ms else { return has_passed };
+        let leaves_no_gap = t.saturating_sub(newest_ms) < self.timeout_ms;
+        self.began_ms.is_some_and(|began_ms| newest_ms < began_ms.min(t)) && (leaves_no_gap || has_passed)
+    }
+
     /// Whether a standby may have overtaken the elected replica in some shards only.
     pub(crate) fn is_unsettled(&self, now_ms: Timestamp) -> bool {
         let is_new = self.failover_ms.is_some() && self.began_ms > Some(now_ms.saturating_sub(2 * self.timeout_ms));

@@ -193,7 +193,7 @@ pub(super) fn operators(meta: &MetaState) -> Vec<Operator> {
             shards: pending.generation.shards.len(),
             from_ms: pending.generation.from_ms,
             accepted: pending.accepted.len(),
-            needed: workspace.current_shards().len(),
+            needed: workspace.fenced_shards().len(),
             reason: Open::Known(pending.reason),
             began_ms: pending.began_ms,
             decide_by_ms: pending.decide_by_ms,

@@ -71,8 +71,8 @@ pub fn resolve<'a>(node: &'a StorageHandle, store: &'a Store, Request { mut rest
 
 /// Samples that senders may have written to `default` since the backup do not count.
 async fn ensure_empty(node: &StorageHandle, meta: &MetaState, default: &WorkspaceRecord, manifest: &Manifest) -> Result<()> {
-    let refuse =
-        |what: &str| Err(BackupError::refused(format_args!("the cluster is not empty: {what}; use --workspace to restore one workspace")));
+    let remedy = "start a new cluster, or use --workspace to restore one workspace, with --as if it exists";
+    let refuse = |what: &str| Err(BackupError::refused(format_args!("the cluster is not empty: {what}; {remedy}")));
     for workspace in meta.workspaces.values() {
         if !workspace.is_built_in() {
             return refuse(&format!("it has the workspace {}", workspace.id));

@@ -9,16 +9,15 @@ use crate::{documents, silences};
 use auth::Directory;
 use auth::audit::Record;
 use cluster::meta_client::propose;
+use meta::MetaCommand;
 use meta::audit::{PUT_RECORDS_MAX, Put, RESTORED_STORE};
 use meta::backup::BackupCommand;
 use meta::ceilings::CLUSTER;
 use meta::command::{AuditCommand, encode};
 use meta::forwarding::Forwarding;
 use meta::keys::KeyHistory;
-use meta::state::{ScaleReason, WorkspaceRecord};
-use meta::{MetaCommand, MetaResponse};
+use meta::state::WorkspaceRecord;
 use placement::keys::change::{KeyChangeError, rewrap};
-use placement::scaler;
 use rand::RngExt;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -55,7 +54,9 @@ impl Restoration<'_> {
             let Some(workspace) = self.attempt.node.cluster().meta().workspace(&target.id) else { continue };
             silences::write(&self.attempt.node, &target.id, target.settings.silences.clone()).await?;
             documents::write(&self.attempt.node, &target.id, &target.settings).await?;
-            self.scale(&workspace.record, &target.settings.record).await?;
+            if workspace.record.is_built_in() {
+                Box::pin(self.reshard(target)).await?;
+            }
         }
         Ok(())
     }
@@ -84,7 +85,7 @@ impl Restoration<'_> {
         let service = &mut record.service;
         let (rules, alert_manager) = (std::mem::take(&mut service.rules), service.alert_manager.take());
         (service.missing_range, service.are_rules_paused) = (target.range, is_paused);
-        let shards = record.current_shards().len() as u32;
+        let shards = super::shards::most_shards(&record);
         self.attempt.change(BackupCommand::PutWorkspace { record, shards }).await?;
         let mut definitions: Vec<_> = rules.into_iter().map(|(name, definition)| (Some(name), definition)).collect();
         definitions.extend(alert_manager.map(|definition| (None, definition)));
@@ -131,18 +132,6 @@ impl Restoration<'_> {
         let Some(command) = existing.and_then(|existing| meta::built_in_alerts::removal(&existing.record)) else { return Ok(()) };
         let command = MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms: self.attempt.job.updated_ms };
         Box::pin(propose(self.attempt.node.cluster(), command)).await.map(drop).map_err(BackupError::unavailable)
-    }
-
-    /// Begins to reshard `default` or `system` if it had more shards. Other workspaces are created with their number of shards.
-    async fn scale(&self, existing: &WorkspaceRecord, stored: &WorkspaceRecord) -> Result<()> {
-        let shards = stored.current_shards().len();
-        if existing.is_built_in() && existing.pending.is_none() && existing.current_shards().len() < shards {
-            let begun = Box::pin(scaler::begin(self.attempt.node.ingest.limits(), &existing.id, shards as u32, ScaleReason::Asked)).await;
-            if let MetaResponse::Full { reason, .. } | MetaResponse::Conflict { reason, .. } = begun.map_err(BackupError::unavailable)? {
-                tracing::warn!(workspace = existing.id, shards, reason, "the restored workspace keeps fewer shards than it had");
-            }
-        }
-        Ok(())
     }
 
     async fn new_key(&self, record: &WorkspaceRecord) -> Result<Option<String>> {

@@ -13,6 +13,7 @@ use model::Timestamp;
 use model::replicas::repeats_name;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use storage::shard::twin::Twin;
 use tsdb::chunk::Samples;
@@ -104,8 +105,8 @@ pub(crate) struct ImportedBacklog {
 pub(crate) struct Announcement {
     /// A part without rows for each shard that gets some of it.
     pub(crate) parts: Vec<ShardWrite>,
-    /// Its newest sample.
-    pub(crate) newest_ms: Option<Timestamp>,
+    /// From its oldest sample to its newest.
+    pub(crate) times_ms: Option<RangeInclusive<Timestamp>>,
 }
 
 impl Backlog {
@@ -119,7 +120,9 @@ impl Backlog {
                 let own = named.entry(Arc::clone(twin)).or_default();
                 own.parts.push(ShardWrite::announcing(part.shard, part.generation, part.twin.clone()));
                 for row in Rows::new(&part.rows) {
-                    own.newest_ms = self.selection.records_of(&row?)?.iter().map(|record| record.timestamp_ms).max().max(own.newest_ms);
+                    for Record { timestamp_ms: t, .. } in self.selection.records_of(&row?)? {
+                        own.times_ms = Some(own.times_ms.take().map_or(t..=t, |known| t.min(*known.start())..=t.max(*known.end())));
+                    }
                 }
             }
         }

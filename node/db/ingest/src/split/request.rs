@@ -30,6 +30,8 @@ pub struct SplitRules<'a> {
     pub follows_twins: bool,
     /// See [`meta::MetaState::counts_pairs_once`].
     pub counts_pairs_once: bool,
+    /// See [`meta::MetaState::separates_operator_shards`].
+    pub separates_operator_shards: bool,
     /// The memory that splitting a remote write body may take beside the body.
     pub bytes_max: usize,
     /// Beyond `bytes_max`, rows are only measured, up to this size.
@@ -49,6 +51,7 @@ impl<'a> SplitRules<'a> {
             relabel: Relabel::NONE,
             follows_twins: false,
             counts_pairs_once: false,
+            separates_operator_shards: false,
             bytes_max: usize::MAX,
             measured_bytes_max: usize::MAX,
         }
@@ -61,7 +64,8 @@ impl<'a> SplitRules<'a> {
 
     /// Tells what becomes of labels from what becomes of them under other rules.
     pub(super) fn fingerprint(&self) -> u64 {
-        self.relabel.fingerprint() ^ u64::from(self.follows_twins) ^ (u64::from(self.counts_pairs_once) << 1)
+        let switches = [self.separates_operator_shards, self.counts_pairs_once, self.follows_twins];
+        self.relabel.fingerprint() ^ switches.into_iter().fold(0, |bits, is_on| (bits << 1) | u64::from(is_on))
     }
 
     /// Removes the labels that tell the replicas of an HA pair apart, and returns the cluster and the replica if there are any.

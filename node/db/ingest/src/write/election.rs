@@ -7,7 +7,7 @@ use crate::split::ShardWrite;
 use crate::verdict::Rejections;
 use model::ShardId;
 use std::sync::Arc;
-use storage::shard::election::is_ahead;
+use storage::shard::election::{NamedBacklog, may_import};
 
 impl WriteContext<'_> {
     /// The first shard hears each replica before the others. It gathers their elections, and they adopt the result.
@@ -29,9 +29,9 @@ impl WriteContext<'_> {
             for parts in [&first[..], &announcement.parts] {
                 conclude(&record.id, Rejections::default(), &self.send(parts).await).result?;
             }
-            if let Some(newest_ms) = announcement.newest_ms.filter(|_| !keeps_all)
-                && is_ahead(self.node.storage(), &record.id, &shards, &twin, newest_ms).await.map_err(|error| failed(&error))?
-            {
+            let Some(times_ms) = announcement.times_ms.filter(|_| !keeps_all) else { continue };
+            let backlog = NamedBacklog { first: shard, shards, times_ms };
+            if !may_import(self.node.storage(), &record.id, &twin, &backlog).await.map_err(|error| failed(&error))? {
                 return Err(UnavailableCause::StandbyAhead { replica: twin.replica.clone() }.into());
             }
         }

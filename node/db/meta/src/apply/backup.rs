@@ -1,5 +1,6 @@
 //! Applies the commands of backup and restore jobs.
 
+use super::scale::SpreadHistory;
 use crate::backup::{BackupCommand, DAMAGED_MAX, JOBS_MAX, Job, JobState, Omissions, Progress, Task};
 use crate::command::MetaResponse;
 use crate::state::MetaState;
@@ -136,6 +137,9 @@ impl MetaState {
                 }
             }
             BackupCommand::PutWorkspace { record, shards } => self.restore_workspace(job, *record, shards, now_ms)?,
+            BackupCommand::SpreadHistory { workspace, shards, end_ms, decide_by_ms } => {
+                self.spread_history(SpreadHistory { id: &workspace, shards, end_ms, decide_by_ms, now_ms })?;
+            }
             BackupCommand::PutDefinition { workspace, namespace, definition } => {
                 self.restore_definition(&workspace, namespace, definition)?
             }

@@ -1,7 +1,7 @@
 //! What nodes tell of their stores: which there are, what their binaries can, their clocks and disks.
 
 use crate::command::MetaResponse;
-use crate::disk::{DiskRecord, DiskReport};
+use crate::disk::{DiskPressure, DiskRecord, DiskReport};
 use crate::state::{FIRST_ALLOCATED_REPLICA, MetaState, StoreRecord};
 use std::collections::BTreeSet;
 
@@ -103,6 +103,12 @@ impl MetaState {
             store.disk = disk;
             self.revision += 1;
         }
+        MetaResponse::Done
+    }
+
+    pub(super) fn set_disk_pressure(&mut self, store_id: u64, pressure: DiskPressure) -> MetaResponse {
+        let Some(store) = self.stores.get_mut(&store_id) else { return MetaResponse::NotFound { id: store_id.to_string() } };
+        self.revision += u64::from(store.pressure.replace(pressure) != Some(pressure));
         MetaResponse::Done
     }
 }

@@ -6,7 +6,7 @@ use crate::removal::Removal;
 use crate::service::ServiceRecord;
 use crate::usage::Taken;
 use model::ShardId;
-use model::generation::{Generation, GenerationError, GenerationList};
+use model::generation::{Generation, GenerationError, GenerationList, HISTORY};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,7 +62,7 @@ pub struct WorkspaceRecord {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GenerationRecord {
-    /// Its number, from 1.
+    /// Its number: from 1, or [`HISTORY`].
     pub generation: u64,
     /// Revision of the map in which it came.
     pub rev: u64,
@@ -80,7 +80,7 @@ pub struct PendingGeneration {
     pub generation: GenerationRecord,
     /// Cluster time at which it is given up.
     pub decide_by_ms: i64,
-    /// The shards that have stopped, of those in the newest generation.
+    /// The shards that have stopped, of [`WorkspaceRecord::fenced_shards`].
     pub accepted: BTreeSet<u64>,
     /// Why.
     pub reason: ScaleReason,
@@ -138,8 +138,32 @@ impl WorkspaceRecord {
     /// What `shard` is told first: the decided map, and the generation that it is opened for.
     #[must_use]
     pub fn first_map(&self, shard: u64) -> Vec<Generation> {
-        let pending = self.pending.iter().map(|pending| &pending.generation).filter(|pending| pending.shards.contains(&shard));
+        let pending = self.next_generation().filter(|pending| pending.shards.contains(&shard));
         self.generations.iter().chain(pending).map(Generation::from).collect()
+    }
+
+    /// Whether new shards for the generation [`HISTORY`] are pending.
+    #[must_use]
+    pub fn is_spreading(&self) -> bool {
+        self.pending.as_ref().is_some_and(|pending| pending.generation.generation == HISTORY)
+    }
+
+    /// The pending generation, if it follows the newest one.
+    #[must_use]
+    pub fn next_generation(&self) -> Option<&GenerationRecord> {
+        self.pending.as_ref().filter(|_| !self.is_spreading()).map(|pending| &pending.generation)
+    }
+
+    /// The shards that must accept the fence of the pending generation: those that take its time so far.
+    #[must_use]
+    pub fn fenced_shards(&self) -> &[u64] {
+        if self.is_spreading() { self.oldest_shards() } else { self.current_shards() }
+    }
+
+    /// The shards of the oldest generation.
+    #[must_use]
+    pub fn oldest_shards(&self) -> &[u64] {
+        self.generations.first().map_or(&[], |oldest| &oldest.shards)
     }
 
     /// The shards of all decided generations.

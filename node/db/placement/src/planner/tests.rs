@@ -1,9 +1,10 @@
+mod growth;
 mod repair;
 mod shrink;
 
 use super::*;
 use meta::disk::DiskReport;
-use meta::placement::{CHANGES_MAX, target_of};
+use meta::placement::{CHANGES_MAX, lasting_stores, replica_counts, target_of};
 use meta::state::StoreReport;
 use meta::testing::{founded, register, report, workspace};
 use meta::{LEVEL_TWO_VOTERS, MetaCommand, MetaResponse};
@@ -301,16 +302,15 @@ impl Balanced {
         self.state.shards[&shard].replicas.iter().map(|r| self.state.stores[&r.store].report.zone.as_str()).collect()
     }
 
-    /// Carries out the one move that is planned where every shard has `part(shard)` of its work to do; false if there is none.
+    /// Carries out the first move that is planned where every shard has `part(shard)` of its work to do; false if there is none.
     fn step(&mut self, part: impl Fn(usize) -> f64) -> bool {
         let cost = |(n, work): (usize, &f64)| (n as u64 + 1, Cost { work: work * part(n), bytes: 0 });
         let seen = Seen { costs: Some(self.work.iter().enumerate().map(cost).collect()), ..Seen::default() };
-        let Some(wanted) = plan(&self.state, &seen).pop() else { return false };
+        let Some(wanted) = plan(&self.state, &seen).into_iter().next() else { return false };
         let shard = wanted.shard;
         let zones = self.zones_of(shard).len();
         assert_eq!(wanted.reason, ChangeReason::Balance);
         begin(&mut self.state, wanted);
-        assert_eq!(plan(&self.state, &seen), [], "one at a time");
         finish(&mut self.state, shard);
         assert!(self.zones_of(shard).len() >= zones);
         self.moves += 1;
@@ -320,7 +320,7 @@ impl Balanced {
 }
 
 proptest! {
-    /// Whatever shards have to do and whichever stores come later: replicas move once or twice at most, one at a time, and no placement comes
+    /// Whatever shards have to do and whichever stores come later: replicas move once or twice at most, and no placement comes
     /// back while what they have to do wavers by two hundredths.
     #[test]
     fn c8_replicas_spread_by_what_their_shards_take_and_stay(

@@ -1,7 +1,7 @@
 //! Bounds the replica changes that each store takes part in, so that repair speeds up with the cluster while no store does more.
 
 use super::{Seen, Wanted, is_working};
-use meta::placement::{ARRIVALS_MAX, arriving, is_within_change_limit};
+use meta::placement::{ARRIVALS_MAX, is_within_change_limit};
 use meta::state::{MetaState, ShardRecord};
 use model::ShardId;
 use std::collections::BTreeMap;
@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 pub(super) const SENDS_MAX: usize = 2;
 
 /// The changes in progress, by store.
+#[derive(Default)]
 pub(super) struct Transfers {
     sending: BTreeMap<u64, usize>,
     arriving: BTreeMap<u64, usize>,
@@ -17,17 +18,18 @@ pub(super) struct Transfers {
 }
 
 impl Transfers {
-    pub(super) fn of(state: &MetaState, seen: &Seen) -> Self {
-        let mut sending = BTreeMap::new();
-        for store in state.changes.keys().filter_map(|shard| sender(state, seen, *shard)) {
-            *sending.entry(store).or_default() += 1;
-        }
-        Self { sending, arriving: arriving(state), total: state.changes.len() }
+    /// Whether a store can receive a further replica now.
+    pub(super) fn can_receive(&self, store: u64) -> bool {
+        self.arriving.get(&store).is_none_or(|replicas| *replicas < ARRIVALS_MAX)
     }
 
-    /// The stores that can receive no further replica now.
-    pub(super) fn busy_receivers(&self) -> impl Iterator<Item = u64> {
-        self.arriving.iter().filter(|(_, replicas)| **replicas >= ARRIVALS_MAX).map(|(store, _)| *store)
+    /// Whether the leader of a shard can send a further replica now.
+    pub(super) fn can_send(&self, state: &MetaState, seen: &Seen, shard: u64) -> bool {
+        sender(state, seen, shard).is_none_or(|store| self.is_free_sender(store))
+    }
+
+    fn is_free_sender(&self, store: u64) -> bool {
+        self.sending.get(&store).is_none_or(|changes| *changes < SENDS_MAX)
     }
 
     /// Returns the working voter of a shard that sends least, if it has room to send more. The meta group has no preferred leader.
@@ -37,17 +39,18 @@ impl Transfers {
         (changes < SENDS_MAX).then_some(store)
     }
 
-    /// Counts a change if it stays within all bounds. Returns whether it does.
-    pub(super) fn take(&mut self, state: &MetaState, seen: &Seen, wanted: &Wanted) -> bool {
+    /// Whether a further change stays within all bounds.
+    pub(super) fn allow(&self, state: &MetaState, seen: &Seen, wanted: &Wanted) -> bool {
+        wanted.leader.map_or_else(|| self.can_send(state, seen, wanted.shard), |store| self.is_free_sender(store))
+            && wanted.add.iter().all(|store| self.can_receive(*store))
+            && is_within_change_limit(state, self.total)
+    }
+
+    pub(super) fn count(&mut self, state: &MetaState, seen: &Seen, wanted: &Wanted) {
         let sender = wanted.leader.or_else(|| sender(state, seen, wanted.shard));
-        let is_sender_busy = sender.and_then(|store| self.sending.get(&store)).is_some_and(|changes| *changes >= SENDS_MAX);
-        if is_sender_busy || self.busy_receivers().any(|store| wanted.add.contains(&store)) || !is_within_change_limit(state, self.total) {
-            return false;
-        }
         self.total += 1;
         sender.into_iter().for_each(|store| *self.sending.entry(store).or_default() += 1);
         wanted.add.iter().for_each(|store| *self.arriving.entry(*store).or_default() += 1);
-        true
     }
 }
 

@@ -1,6 +1,8 @@
 //! Shards, routers and readers with views of any age, interleaved at random: every sample that was acknowledged is read once, by whoever
 //! gets an answer.
 
+mod history;
+
 use super::*;
 use meta::testing::{founded, workspace};
 use model::seal::Seal;

@@ -24,7 +24,7 @@ const CORES_PER_WRITER: usize = 8;
 const IDLE_SHARE: f64 = 0.2;
 /// Meta entries after which its state is written.
 pub(crate) const META_ENTRIES: u64 = 64;
-/// Log that all groups of a node keep together at most.
+/// Log that all groups of a node keep together at most, beside that for copies of large replicas.
 pub const LOG_BYTES_MAX: u64 = 8 << 30;
 /// Time that each core may have to apply logs again at a start.
 const REPLAY_MAX: Duration = Duration::from_secs(5);
@@ -122,14 +122,18 @@ fn is_free(shard: &Shard, workspace: &WorkspaceId, seal: &Seal) -> bool {
 /// When all logs together are too long, checkpoints the replica with most log since its last one, and keeps no more for replicas elsewhere that
 /// lag furthest: they take a copy of the shard instead. On a full disk nobody is waited for.
 async fn keep_log_short(node: &StorageHandle) {
-    if node.cluster().groups().log_bytes() > LOG_BYTES_MAX {
+    // The log for copies goes before the disk counts as short of space.
+    let reserves_bytes = node.cluster().config().storage.min_free_bytes.saturating_mul(meta::disk::ENOUGH_FROM);
+    let has_room = node.cluster().disk_state().free_bytes() >= reserves_bytes;
+    let limit_bytes = LOG_BYTES_MAX + if has_room { node.cluster().groups().copy_log_bytes() } else { 0 };
+    if node.cluster().groups().log_bytes() > limit_bytes {
         let shards = node.shards().all();
         let ready = shards.iter().filter(|local| is_free(&local.shard, &local.workspace, &node.keys().seal));
         if let Some(longest) = ready.max_by_key(|local| local.shard.log_bytes_since_checkpoint()) {
             checkpoint(longest).await;
         }
     }
-    let bytes_max = if node.cluster().disk_state().is_full() { 0 } else { LOG_BYTES_MAX };
+    let bytes_max = if node.cluster().disk_state().is_full() { 0 } else { limit_bytes };
     match node.cluster().groups().keep_log_within(bytes_max).await {
         Ok(0) => {}
         Ok(replicas) => {
@@ -183,17 +187,18 @@ pub fn checkpoint(local: &Arc<LocalShard>) -> BoxFuture<'_, ()> {
     })
 }
 
-/// Checkpoints the replicas of a node that stops, the longest log first. Once that has taken five seconds, short logs are left for the
-/// next start to replay.
+/// Checkpoints the replicas of a node that stops, one on each core and the longest log first. Once that has taken five seconds, short
+/// logs are left for the next start to replay.
 pub fn checkpoint_at_stop(node: &StorageHandle) -> BoxFuture<'_, ()> {
     Box::pin(async move {
         let (began, mut shards) = (Instant::now(), node.shards().all());
         shards.sort_by_cached_key(|local| Reverse(local.shard.log_bytes_since_checkpoint()));
-        for local in shards {
+        let write = |local: Arc<LocalShard>| async move {
             if began.elapsed() < STOP_BUDGET || local.shard.log_bytes_since_checkpoint() >= QUIET_LOG_BYTES {
                 checkpoint(&local).await;
             }
-        }
+        };
+        stream::iter(shards).for_each_concurrent(if model::threads::are_inline() { 1 } else { compute::cores() }, write).await;
     })
 }
 

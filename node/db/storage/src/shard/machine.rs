@@ -148,6 +148,10 @@ impl SnapshotSource for Source {
         Box::new(Self { rest, ..self.clone() })
     }
 
+    fn bytes(&self) -> u64 {
+        self.export.view().parts().iter().map(|part| part.bytes).sum()
+    }
+
     fn replaced_bytes(&self) -> u64 {
         self.store.replaced_bytes(self.export.view())
     }

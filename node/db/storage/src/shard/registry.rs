@@ -1,7 +1,7 @@
 //! The replicas that are open on this node.
 
 use super::allowance::Allowance;
-use super::election::ComparedReplicas;
+use super::election::{ComparedReplicas, FillingTurns};
 use super::runner::WriteQueue;
 use super::scrubber::Suspicion;
 use crate::cold::ShardWork;
@@ -33,6 +33,7 @@ pub struct LocalShard {
     /// Where imported batches wait to be proposed, behind `queue`.
     pub(super) imports: WriteQueue,
     pub(super) compared_replicas: ComparedReplicas,
+    pub(crate) ha_turns: FillingTurns,
     /// What it is to have of its workspace's limits of series.
     pub desk: Desk,
     /// The memory that the shard has for new series.
@@ -60,6 +61,7 @@ impl LocalShard {
             queue,
             imports: WriteQueue::default(),
             compared_replicas: ComparedReplicas::default(),
+            ha_turns: FillingTurns::default(),
             desk: Desk::default(),
             allowance: Allowance::default(),
             suspicion: Suspicion::new(id),

@@ -93,8 +93,14 @@ async fn commit(node: &RulesHandle, leader: &Leader, rule: &CopiedRule, alerts: 
     Ok(())
 }
 
+/// Each side of a partition has a copy. When it heals, they see each other's targets, and begin an alert that one of them has fired already.
 fn is_newer(alert: &Alert, stored: &RuleState, evaluated_ms: Timestamp) -> bool {
-    alert.lifecycle.changed_ms.is_some_and(|changed_ms| changed_ms > evaluated_ms && stored.is_due(&alert.labels, changed_ms))
+    let Some(changed_ms) = alert.lifecycle.changed_ms.filter(|changed_ms| *changed_ms > evaluated_ms) else { return false };
+    match stored.find(&alert.labels).map(|known| (known.state(), known.lifecycle.fired_at_ms, alert.state())) {
+        Some((AlertState::Firing, fired_at_ms, AlertState::Pending)) if fired_at_ms > Some(evaluated_ms) => false,
+        Some((AlertState::Pending, _, AlertState::Firing)) => true,
+        _ => stored.is_due(&alert.labels, changed_ms),
+    }
 }
 
 /// A late incident that the copy is still showing is shown again from the start, because it may not have been notified.

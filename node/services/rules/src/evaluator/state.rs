@@ -58,6 +58,9 @@ pub struct State {
     /// The backlogs that were seen to arrive after those outages. Written from feature level 12 on.
     #[serde(default, skip_serializing_if = "BacklogTimes::is_empty")]
     pub(super) backlogs: BacklogTimes,
+    /// Whether the groups have fallen back for an outage from which they have not recovered. Written from feature level 13 on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_fallen_back: bool,
 }
 
 /// The progress and the alerts of one rule group.
@@ -222,6 +225,8 @@ pub enum Command {
     SettleOutages(Timestamp),
     /// Replaces the times at which the lag of targets last shrank. Written from feature level 12 on.
     SetBacklogs(BacklogTimes),
+    /// Notes that the groups have fallen back, or have recovered from that. Written from feature level 13 on.
+    SetFallenBack(bool),
     /// Sets the labels that alerts get in the workspace's Alertmanager. Written from feature level 9 on.
     SetExternalLabels {
         /// The revision of the meta state that they were read from.
@@ -405,6 +410,10 @@ pub(crate) fn apply(state: &mut WorkspaceState, now_ms: Timestamp, command: Comm
         }
         Command::SetBacklogs(backlogs) => {
             state.evaluator.backlogs = backlogs;
+            Some(Publication::default())
+        }
+        Command::SetFallenBack(has_fallen_back) => {
+            state.evaluator.has_fallen_back = has_fallen_back;
             Some(Publication::default())
         }
         Command::SetExternalLabels { revision, labels } => {

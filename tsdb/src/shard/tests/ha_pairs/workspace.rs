@@ -2,14 +2,16 @@
 
 use super::*;
 use crate::entry::Twin;
-use crate::resolve::PartError;
+use crate::resolve::{Admission, PartError, PartOptions};
 use crate::shard::{UnmatchedExample, stored};
 use crate::state::{covering, shard_of};
+use model::replicas::cluster_of_operator_shard;
 
 pub(super) struct HaWorkspace {
     pub(super) shards: Vec<Arc<Shard>>,
     generations: Vec<Generation>,
     next_index: u64,
+    last_parts: Vec<(Arc<Shard>, Bytes)>,
     _db: Db,
     _folder: tempfile::TempDir,
 }
@@ -39,7 +41,7 @@ impl HaWorkspace {
             Shard::open(db.create_shard(identity).unwrap(), config()).unwrap()
         };
         let shards = (0..all.iter().map(|one| one.shards).max().unwrap()).map(open).collect();
-        let mut workspace = Self { shards, generations, next_index: 0, _db: db, _folder: folder };
+        let mut workspace = Self { shards, generations, next_index: 0, last_parts: Vec::new(), _db: db, _folder: folder };
         workspace.apply_to_all(&entry::enable_version(version));
         workspace.apply_to_all(&entry::open(KEY, &workspace.generations));
         workspace
@@ -58,26 +60,37 @@ impl HaWorkspace {
 
     /// Writes the same sample to some series, and returns how many of them took it.
     pub(super) fn write(&mut self, replica: &str, now_ms: i64, numbers: impl IntoIterator<Item = u32>, sample: Sample) -> u32 {
-        let generation = covering(&self.generations, sample.timestamp_ms).unwrap().clone();
-        let mut parts = BTreeMap::<ShardId, Vec<Labels>>::new();
-        for labels in numbers.into_iter().map(series) {
-            parts.entry(shard_of(&generation, hash::placement_hash(&labels, KEY)).unwrap()).or_default().push(labels);
+        self.write_rows(replica, now_ms, &numbers.into_iter().map(|number| (number, sample)).collect::<Vec<_>>())
+    }
+
+    /// Writes samples of one generation, by the number of their series, and returns how many were taken.
+    pub(super) fn write_rows(&mut self, replica: &str, now_ms: i64, rows: &[(u32, Sample)]) -> u32 {
+        let generation = covering(&self.generations, rows.first().map_or(now_ms, |(_, sample)| sample.timestamp_ms)).unwrap().clone();
+        let mut parts = BTreeMap::<ShardId, Vec<(Labels, Sample)>>::new();
+        for (number, sample) in rows {
+            let labels = series(*number);
+            parts.entry(shard_of(&generation, hash::placement_hash(&labels, KEY)).unwrap()).or_default().push((labels, *sample));
         }
-        let origin = Origin::Twin(Twin { cluster: "eu", replica });
+        let cluster = cluster_of_operator_shard("eu", replica);
+        let origin = Origin::Twin(Twin { cluster: cluster.as_deref().unwrap_or("eu"), replica });
+        self.last_parts.clear();
         let mut accepted = 0;
         for (id, all) in parts {
             let shard = Arc::clone(&self.shards[id.0 as usize]);
-            let [bare, labelled] = encode_both_ways(&all, sample);
+            let [bare, labelled] = encode_both_ways(&all);
             let input = PartInput { batch_id: self.next_index.into(), generation: generation.generation, origin, rows: &bare };
             self.inherit(&shard, now_ms, input);
             let mut builder = EntryBuilder::new(now_ms, 1);
-            if let Err(error) = builder.add_part(&shard, input) {
+            let options = PartOptions { counts_pairs_once: true, ..PartOptions::default() };
+            let mut add = |rows| builder.add_part_with(&shard, PartInput { rows, ..input }, &options, |_, _| Admission::Admit);
+            if let Err(error) = add(&bare) {
                 assert_eq!(error, PartError::NeedsLabels);
-                builder.add_part(&shard, PartInput { rows: &labelled, ..input }).unwrap();
+                add(&labelled).unwrap();
             }
             let verdict = self.apply(&shard, &builder.finish()).parts.remove(0);
             assert_eq!((verdict.accepted + verdict.unchanged + verdict.deduplicated) as usize, all.len(), "{verdict:?}");
             accepted += verdict.accepted;
+            self.last_parts.push((shard, labelled));
         }
         self.shards.iter().for_each(|shard| shard.sweep_unmatched(now_ms));
         accepted
@@ -92,12 +105,12 @@ impl HaWorkspace {
         }
     }
 
-    /// Lets each shard in which `replica` is a standby follow the first shard, as its leader does after a write of it.
+    /// Lets each shard of the last write follow the first shard, as its leader does.
     pub(super) fn follow_first_shard(&mut self, replica: &str, now_ms: i64) {
         let Some(election) = self.shards[0].election("eu") else { return };
         let twin = Twin { cluster: "eu", replica };
-        for shard in self.shards.clone() {
-            if let Some(entry) = shard.follow_entry(now_ms, "eu", &election).filter(|_| shard.may_follow(now_ms, twin, &[])) {
+        for (shard, rows) in std::mem::take(&mut self.last_parts) {
+            if let Some(entry) = shard.follow_entry(now_ms, twin, &rows, &election).filter(|_| shard.may_follow(now_ms, twin, &rows)) {
                 self.apply(&shard, &entry);
             }
         }
@@ -132,12 +145,12 @@ impl HaWorkspace {
 }
 
 /// Returns the rows without labels, as a router sends those of known series, and with them.
-fn encode_both_ways(all: &[Labels], sample: Sample) -> [Bytes; 2] {
+fn encode_both_ways(all: &[(Labels, Sample)]) -> [Bytes; 2] {
     let mut bare = RowsBuilder::default();
-    for (ordinal, labels) in (0..).zip(all) {
+    for (ordinal, (labels, sample)) in (0..).zip(all) {
         bare.series(ordinal, hash::fp128(labels, KEY), hash::placement_hash(labels, KEY), &[]);
-        bare.sample(sample);
+        bare.sample(*sample);
     }
-    let rows: Vec<_> = all.iter().map(|labels| (labels.clone(), sample.timestamp_ms, sample.value)).collect();
+    let rows: Vec<_> = all.iter().map(|(labels, sample)| (labels.clone(), sample.timestamp_ms, sample.value)).collect();
     [bare.finish(), encode_rows(&rows)]
 }

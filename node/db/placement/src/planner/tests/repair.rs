@@ -37,7 +37,7 @@ fn steps_to_repair(mut state: MetaState) -> u64 {
         let preferred = record.replicas.first().filter(|r| r.store != DEAD);
         preferred.or(record.replicas.iter().rfind(|r| r.store != DEAD)).map(|r| (record.shard, r.store))
     };
-    let mut seen = Seen { silent: BTreeSet::from([DEAD]), costs: None, leaders: state.records().filter_map(leader).collect() };
+    let mut seen = Seen { silent: BTreeSet::from([DEAD]), leaders: state.records().filter_map(leader).collect(), ..Seen::default() };
     let mut ends: BTreeMap<u64, u64> = BTreeMap::new();
     for step in 0..1000 {
         ends.extract_if(.., |_, end| *end == step).for_each(|(shard, _)| finish(&mut state, shard));

@@ -112,7 +112,19 @@ impl Recovery {
             self.surveys.clear();
             *self.fallback.lock() = Default::default();
         }
+        self.store_fallback(node, leader, record.is_recovering).await?;
         Ok(outages)
+    }
+
+    /// Replicates that the groups have fallen back. Nodes that return take leaderships, so the replay often has another leader.
+    async fn store_fallback(&self, node: &RulesHandle, leader: &Leader, is_recovering: bool) -> Result<(), CallError> {
+        let is_stored = leader.read(|state| state.evaluator.has_fallen_back);
+        self.fallback.lock().has_happened |= is_stored && is_recovering;
+        let has_happened = self.fallback.lock().has_happened;
+        if has_happened != is_stored && node.metadata.view().get().level >= meta::LEVEL_MINORITY_ALERTS {
+            propose(leader, Command::SetFallenBack(has_happened)).await?;
+        }
+        Ok(())
     }
 
     /// A copy always falls back, so its last outage is ongoing. If the shards of the workspace take writes, that one starts in the far
