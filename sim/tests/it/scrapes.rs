@@ -1,5 +1,6 @@
 //! Scrapes while a node lacks its peers or its targets (I31).
 
+mod handovers;
 mod hosts;
 mod outages;
 mod routes;
@@ -7,10 +8,12 @@ mod rules;
 
 use crate::support::{NO_USAGE_TRACKING, THREE_SHARDS, TIMEOUT, wait_level};
 use fetch::FetchError;
+use model::Clock;
 use parking_lot::Mutex;
 use scrape_config::job::Protocol;
 use scrape_config::result::Body;
 use serde_json::Value;
+use sim::clock::SimClock;
 use sim::scenario::{Cluster, Node};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,6 +25,8 @@ const TARGETS: usize = 9;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Link {
     Open,
+    /// A series `epoch` that is replaced by another every three seconds.
+    Churning,
     /// An error at once.
     Closed,
     /// Nothing.
@@ -57,6 +62,10 @@ impl Targets {
                     let bytes = format!("scraped_by {id}\nonly_for{{node=\"{id}\"}} {id}\n").into();
                     match link {
                         Link::Open => Ok(Body { bytes, protocol: Protocol::Text0 }),
+                        Link::Churning => {
+                            let bytes = format!("epoch{{number=\"{}\"}} 1\n", SimClock::default().now_ms() / 3_000).into();
+                            Ok(Body { bytes, protocol: Protocol::Text0 })
+                        }
                         Link::Closed => Err(FetchError::Timeout { timeout: Duration::ZERO }),
                         Link::Silent => std::future::pending().await,
                     }

@@ -9,6 +9,7 @@
 //! | [`leadership`], [`state`] | Leads a workspace, and changes what its control group replicates |
 //! | [`write`](mod@write), [`scrape`] | Write samples, and the bodies of scrapes |
 //! | [`query`], [`statistics`], [`usage`] | Read samples, their volume, and the record of earlier queries |
+//! | [`sample_times`] | Reads when series have samples |
 //! | [`recent`] | Keeps samples in memory while they cannot be stored |
 //! | [`shards`] | Reads the unsent samples of the shards that this node leads |
 //! | [`keys`] | Encrypts configurations and local files |
@@ -25,6 +26,7 @@ mod placement;
 pub mod query;
 pub mod reach;
 pub mod recent;
+pub mod sample_times;
 pub mod scrape;
 pub mod shards;
 pub mod state;

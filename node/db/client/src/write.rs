@@ -51,6 +51,14 @@ pub struct RuleSample {
     pub value: Value,
 }
 
+impl RuleSample {
+    /// Returns the sample that ends a series.
+    #[must_use]
+    pub fn stale_marker(labels: Labels, timestamp_ms: Timestamp) -> Self {
+        Self { labels, timestamp_ms, value: Value::Float(model::sample::stale_nan()) }
+    }
+}
+
 /// A series with samples in any order.
 #[derive(Clone, Debug, Default)]
 pub struct Series {

@@ -87,7 +87,7 @@ pub(crate) enum Purpose {
     Samples,
     Stream,
     Federate,
-    /// Rules look for the samples that an outage has delayed.
+    /// A service looks for delayed samples or ended series. It is neither metered nor logged.
     Survey,
 }
 
@@ -196,6 +196,9 @@ impl Session {
 impl Drop for Session {
     fn drop(&mut self) {
         self.attempts.finish(&self.node, &self.workspaces);
+        if !self.is_charged {
+            return;
+        }
         let queued = self.attempts.queued();
         let timings = Timings { queued, prepared: Duration::ZERO, evaluated: self.began.elapsed() - queued };
         log::note(&self.node, &self.workspaces, &self.request, *self.samples_read.get_mut(), self.attempts.downloaded(), &timings);
@@ -211,7 +214,7 @@ fn selector_texts(selections: &[Selection]) -> Vec<String> {
 fn describe(purpose: Purpose, selections: &[Selection], client: Client, timeout: Duration) -> QueryRequest {
     let kind = match purpose {
         Purpose::Federate => "federate",
-        Purpose::Survey => "outage survey",
+        Purpose::Survey => "survey",
         Purpose::Samples | Purpose::Stream => "remote read",
     };
     let text: String = format!("{kind} {}", selector_texts(selections).join(" ")).chars().take(TEXT_CHARS_MAX).collect();

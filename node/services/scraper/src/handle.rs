@@ -16,6 +16,7 @@ use db_client::leadership::Leaderships;
 use db_client::query::Querier;
 use db_client::recent::RecentSamples;
 use db_client::scrape::ScrapeWriter;
+use db_client::write::SampleWriter;
 use db_client::{LocalNode, Messenger, Metadata, Peers};
 use fetch::{Caller, Fetcher};
 use rule_definitions::RuleDefinitions;
@@ -30,6 +31,7 @@ pub struct ScraperHandle {
     pub(crate) peers: Arc<dyn Peers>,
     pub(crate) messenger: Arc<dyn Messenger>,
     pub(crate) writer: Arc<dyn ScrapeWriter>,
+    pub(crate) sample_writer: Arc<dyn SampleWriter>,
     pub(crate) querier: Arc<dyn Querier>,
     pub(crate) keys: Arc<dyn WorkspaceKeys>,
     pub(crate) leaderships: Arc<dyn Leaderships>,
@@ -52,7 +54,7 @@ pub struct ScraperHandle {
 impl ScraperHandle {
     /// Creates the service. Starts no task.
     #[must_use]
-    pub fn new<D: LocalNode + Metadata + Peers + Messenger + ScrapeWriter + Querier + WorkspaceKeys + 'static>(
+    pub fn new<D: LocalNode + Metadata + Peers + Messenger + ScrapeWriter + SampleWriter + Querier + WorkspaceKeys + 'static>(
         db: &Arc<D>,
         leaderships: Arc<dyn Leaderships>,
         documents: Arc<dyn documents::Transport>,
@@ -66,6 +68,7 @@ impl ScraperHandle {
             peers: db(),
             messenger: db(),
             writer: db(),
+            sample_writer: db(),
             querier: db(),
             keys: db(),
             leaderships,

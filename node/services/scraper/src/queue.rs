@@ -8,6 +8,7 @@
 //! | `backfill`, `vacancy` | The task that writes the spool, and which slots it fills |
 //! | `recent` | A copy of the spooled scrapes in memory, which alerts read during an outage |
 //! | `settled` | For which targets no node has samples of an outage left |
+//! | `takeover` | The stale markers of series that a target has lost while it changed hands |
 //! | `turn` | Whether the node is cut off, and whether older scrapes go first |
 
 mod backfill;
@@ -18,6 +19,7 @@ mod segment_file;
 mod segments;
 mod settled;
 mod spool;
+mod takeover;
 mod turn;
 mod vacancy;
 mod writer;
@@ -25,6 +27,7 @@ mod writer;
 pub(crate) use flush::{flush_after, flush_locally};
 pub(crate) use settled::progress_since;
 pub(crate) use spool::resume;
+pub(crate) use takeover::FirstSlot;
 pub(crate) use turn::observe_contact;
 
 use crate::{ScraperHandle, metrics};
@@ -34,8 +37,8 @@ use db_client::scrape::ScrapeBatch;
 use parking_lot::Mutex;
 use segments::{Medium, Segments};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use turn::Interruption;
@@ -61,6 +64,7 @@ pub struct WriteQueue {
     has_resumed: AtomicBool,
     /// When the ingestion rate of each workspace last refused a scrape.
     limited_at: Mutex<BTreeMap<String, Instant>>,
+    takeovers: takeover::Turns,
 }
 
 impl WriteQueue {
@@ -73,6 +77,7 @@ impl WriteQueue {
             is_closing: AtomicBool::new(false),
             has_resumed: AtomicBool::new(false),
             limited_at: Mutex::default(),
+            takeovers: takeover::Turns::default(),
         }
     }
 
@@ -100,6 +105,9 @@ pub(crate) struct WriteStatus {
     error: Mutex<Option<String>>,
     /// The newest slot whose write has had a final result.
     written_ms: AtomicI64,
+    pub(crate) first: OnceLock<FirstSlot>,
+    /// Whether the series that only earlier owners have scraped have their stale markers.
+    has_taken_over: AtomicBool,
     /// Whether its job is small enough to go first while the workspace is limited.
     pub(crate) is_favoured: AtomicBool,
 }
@@ -111,6 +119,11 @@ impl WriteStatus {
 
     pub(crate) fn written_ms(&self) -> i64 {
         self.written_ms.load(Ordering::Relaxed)
+    }
+
+    /// As [`Self::written_ms`], but 0 while stale markers for earlier slots may follow.
+    pub(crate) fn settled_ms(&self) -> i64 {
+        if self.has_taken_over.load(Ordering::Relaxed) { self.written_ms() } else { 0 }
     }
 
     fn set(&self, error: Option<String>) {

@@ -110,9 +110,6 @@ pub(super) fn generate_troubles(cluster: &Cluster, start_ms: i64) -> Troubles {
         let mut time_ms = start_ms - 20_000;
         let mut next = |pause_s: std::ops::RangeInclusive<u64>| {
             let from_ms = time_ms + random.within(pause_s).cast_signed() * 1000;
-            // A series that vanishes while its target changes hands gets no stored stale marker, also without an outage.
-            let handovers = [start_ms, start_ms + OUTAGE_MS].map(|at_ms| at_ms - INTERVAL_MS..at_ms + 3 * INTERVAL_MS);
-            let from_ms = handovers.iter().find(|times| times.contains(&from_ms)).map_or(from_ms, |times| times.end);
             time_ms = from_ms + random.within(60..=150).cast_signed() * 1000;
             from_ms..time_ms
         };

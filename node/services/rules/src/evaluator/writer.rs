@@ -6,7 +6,7 @@ use alerting::rules::{Sample, SampleValue};
 use db_client::Workspace;
 use db_client::query::Barriers;
 use db_client::write::{RuleSample, WriteFailureKind};
-use model::sample::{is_stale, stale_nan};
+use model::sample::is_stale;
 use model::{Labels, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -119,8 +119,7 @@ pub(super) fn rule_samples(timestamp_ms: Timestamp, samples: Vec<Sample>, ended:
         SampleValue::Float(value) => RuleSample { labels, timestamp_ms, value: Value::Float(value) },
         SampleValue::Histogram(histogram) => RuleSample { labels, timestamp_ms, value: Value::Histogram(histogram) },
     };
-    let markers = ended.into_iter().map(|labels| Sample { labels, value: SampleValue::Float(stale_nan()) });
-    samples.into_iter().chain(markers).map(stored).collect()
+    samples.into_iter().map(stored).chain(ended.into_iter().map(|labels| RuleSample::stale_marker(labels, timestamp_ms))).collect()
 }
 
 fn is_marker(sample: &RuleSample) -> bool {

@@ -2,7 +2,7 @@
 
 use super::backlog::{Queued, Waiting};
 use super::flush::{FLUSH_REQUESTS_MAX, FlushRequest};
-use super::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, Write, current_workspace, recent, spool, turn};
+use super::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, Write, current_workspace, recent, spool, takeover, turn};
 use crate::scheduler::TICK_MS;
 use crate::{ScraperHandle, metrics};
 use base::task::isolated;
@@ -180,7 +180,7 @@ pub(super) fn retry_pause(failure: WriteFailureKind) -> Option<Duration> {
 }
 
 /// Makes one attempt to write consecutive batches of a target, and returns its failure.
-async fn write(node: &ScraperHandle, id: &str, batches: &[Waiting<Write>]) -> Option<WriteFailureKind> {
+async fn write(node: &Arc<ScraperHandle>, id: &str, batches: &[Waiting<Write>]) -> Option<WriteFailureKind> {
     let (Waiting { value: write, .. }, later) = batches.split_first()?;
     let later: Vec<&dyn ScrapeBatch> = later.iter().map(|waiting| &*waiting.value.batch).collect();
     let workspace = current_workspace(node, id, write.created_ms)?;
@@ -191,8 +191,8 @@ async fn write(node: &ScraperHandle, id: &str, batches: &[Waiting<Write>]) -> Op
     };
     write.status.set(result.as_ref().err().map(ToString::to_string));
     let failure = result.err().map(|error| error.kind);
-    if failure.and_then(retry_pause).is_none() {
-        write.status.written_ms.fetch_max(batches.last()?.value.slot_ms, Ordering::Relaxed);
+    if failure.and_then(retry_pause).is_none() && write.status.written_ms.fetch_max(batches.last()?.value.slot_ms, Ordering::Relaxed) == 0 {
+        takeover::start(node, id, write);
     }
     failure
 }

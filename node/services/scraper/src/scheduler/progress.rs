@@ -13,11 +13,11 @@ pub(crate) struct UnwrittenSlot {
 }
 
 impl Scheduler {
-    /// Returns the key of each target's scope, and its newest slot that is written.
+    /// Returns the key of each target's scope, and its newest slot that is written with all stale markers.
     pub(crate) fn written_slots(&self, workspace: &str) -> Vec<(u64, i64)> {
         let workspaces = self.workspaces.lock();
         let owned = workspaces.get(workspace).into_iter().flat_map(|plan| plan.schedule.owned());
-        owned.filter_map(|(target, _)| target.read_member(|member| (member.entry.scope_key(), target.write_status.written_ms()))).collect()
+        owned.filter_map(|(target, _)| target.read_member(|member| (member.entry.scope_key(), target.write_status.settled_ms()))).collect()
     }
 
     pub(crate) fn oldest_unwritten(&self, workspace: &str) -> Option<UnwrittenSlot> {

@@ -4,7 +4,7 @@ use super::contact::{CONFIRMATION_MAX, Contact};
 use super::ownership::Location;
 use super::slots::Slots;
 use crate::list::{Entry, Shared, Spec};
-use crate::queue::{self, Write, WriteStatus};
+use crate::queue::{self, FirstSlot, Write, WriteStatus};
 use crate::routes::{self, ListedTarget};
 use crate::status::{Filter, LastScrape, Outcome};
 use crate::{ScraperHandle, metrics};
@@ -229,6 +229,7 @@ impl Scraped {
         let mut of_failures = Vec::new();
         for fetched in fetched {
             let Fetched { member, ref rules, .. } = fetched;
+            self.write_status.first.get_or_init(|| FirstSlot { slot_ms, interval_ms: slots.interval_ms() });
             // A target whose URL or pool has changed continues the series of its predecessor.
             let known = tracked.iter().position(|tracked| tracked.member == member.id).or_else(|| tracked.iter().position(is_gone));
             let position = known.unwrap_or_else(|| {

@@ -6,7 +6,7 @@ use super::catalog::RuleCatalog;
 use super::cursors::{RuleTurn, ScopeTurn};
 use super::missing::{self, BUFFER_DELAY_MS, MissingScopes, Origin, ReadTimes, ScrapeSlots, is_overdue};
 use super::plan::SlotWait;
-use super::survey::{HISTORY_MS, SampleTime};
+use super::survey::HISTORY_MS;
 use super::surveys::selector_text;
 use crate::RulesHandle;
 use crate::evaluator::queries::{Failure, NOT_A_VECTOR, Queried, samples_of};
@@ -14,6 +14,7 @@ use crate::minority::StateCopy;
 use base::compute::cores;
 use base::memory::Class;
 use db_client::recent::{LeftOut, RecentRead};
+use db_client::sample_times::SampleTime;
 use db_client::scrape::RecentScrapes;
 use db_client::write::RuleSample;
 use db_client::{TargetScope, Workspace};
@@ -143,16 +144,16 @@ impl FallbackReader<'_> {
             let work = move || (series_states(&gathered, &catalog, times), gathered.source.series().cloned().collect::<Vec<_>>());
             let (states, found) = self.node.local.compute(work).await.map_err(|error| error.to_string())?;
             let mut scopes = MissingScopes::default();
-            for (found, SeriesState { scope, origin, overdue_since_ms }) in found.iter().zip(states) {
-                let is_missing = match (overdue_since_ms, origin) {
+            for (found, SeriesState { scope, origin, silent_since_ms, is_overdue }) in found.iter().zip(states) {
+                let is_missing = match (silent_since_ms, origin) {
                     (None, _) => false,
-                    (Some(_), Origin::Rule { .. }) => true,
+                    (Some(_), Origin::Rule { .. }) => is_overdue,
                     (Some(newest_ms), _) => {
                         let target = self.current_targets.get_or_init(|| self.find_current_targets()).await.get(&scope.key());
-                        // The node that has taken over the target does not know the series, and a minority writes no markers.
+                        // The node that has taken over the target finds the series only in storage, and a minority writes no markers.
                         let ended_ms = target.into_iter().flatten().find_map(|slots| slots.after(newest_ms));
                         series.extend(ended_ms.map(|time_ms| RawSeries::floats(found.labels.clone(), vec![time_ms], vec![stale_nan()])));
-                        target.is_none()
+                        is_overdue && target.is_none()
                     }
                 };
                 // Once a copy is silent, backlogs arrive, and only its group waits for them.
@@ -222,7 +223,7 @@ impl FallbackReader<'_> {
 
     async fn find_current_targets(&self) -> BTreeMap<u64, Vec<ScrapeSlots>> {
         let read = RecentRead { matchers: vec![Matcher::equal(METRIC_NAME, "up")], start_ms: self.times.end_ms, end_ms: self.times.end_ms };
-        let (found, times) = (self.scrapes(&read).await.unwrap_or_default(), ReadTimes { alive_ms: Timestamp::MIN / 2, ..self.times });
+        let (found, times) = (self.scrapes(&read).await.unwrap_or_default(), self.times.of_any_age());
         let queues = self.node.scrape_queues.get().and_then(Weak::upgrade);
         self.recovery.fallback.lock().gone_targets.extend(queues.iter().flat_map(|queues| queues.gone(&self.workspace.record.id)));
         let gone = self.recovery.fallback.lock().gone_targets.clone();
@@ -240,8 +241,10 @@ impl FallbackReader<'_> {
 struct SeriesState {
     scope: TargetScope,
     origin: Origin,
-    /// The time of its newest sample, if the next one is overdue.
-    overdue_since_ms: Option<Timestamp>,
+    /// The time of its newest sample, if the next one is due.
+    silent_since_ms: Option<Timestamp>,
+    /// Whether it was also alive when the outage began.
+    is_overdue: bool,
 }
 
 fn series_states(gathered: &Gathered, catalog: &RuleCatalog, times: ReadTimes) -> Vec<SeriesState> {
@@ -252,8 +255,8 @@ fn series_states(gathered: &Gathered, catalog: &RuleCatalog, times: ReadTimes) -
             None if is_buffered => Origin::Scraped,
             None => Origin::Stored,
         };
-        let overdue_since_ms = samples.last().filter(|_| is_overdue(&samples, origin, times)).map(|newest| newest.time_ms);
-        SeriesState { scope: TargetScope::of(&series.labels), origin, overdue_since_ms }
+        let silent_since_ms = samples.last().filter(|_| is_overdue(&samples, origin, times.of_any_age())).map(|newest| newest.time_ms);
+        SeriesState { scope: TargetScope::of(&series.labels), origin, silent_since_ms, is_overdue: is_overdue(&samples, origin, times) }
     };
     gathered.source.series().map(judge).collect()
 }

@@ -1,8 +1,9 @@
 //! Finds the series that lack samples during an outage, and the alerts that are frozen for them. Reads no clock and does no I/O.
 
 use super::cursors::{RuleTurn, ScopeTurn};
-use super::survey::{PUNCTUAL_MS, SampleTime};
+use super::survey::PUNCTUAL_MS;
 use db_client::TargetScope;
+use db_client::sample_times::SampleTime;
 use model::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,6 +33,13 @@ pub(super) struct ReadTimes {
     /// Series that were punctual until this time count. It is before the outage if rules still wait for the backlog of an earlier one.
     pub(super) alive_ms: Timestamp,
     pub(super) end_ms: Timestamp,
+}
+
+impl ReadTimes {
+    /// Lets series count that had ended before the outage.
+    pub(super) const fn of_any_age(self) -> Self {
+        Self { alive_ms: Timestamp::MIN / 2, ..self }
+    }
 }
 
 /// Whether a series that was alive when the outage began lacks a sample that is due. `samples` are in order, and none is after the read.

@@ -6,10 +6,9 @@ mod tests;
 use super::backlog::{Backlog, LATENCY_MS, Lag, STALL_MS, Shortfall};
 use super::{BacklogTimes, Outage, SILENCE_MS_MAX, WAIT_MS_MAX};
 use db_client::TargetScope;
+use db_client::sample_times::SampleTime;
 use model::Timestamp;
 use model::planted::{self, Bug};
-use model::sample::is_stale;
-use promql::RawSeries;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
@@ -28,22 +27,6 @@ const DETECTION_MS: i64 = 3000;
 const PRECISION_MS: i64 = 10_000;
 /// Further targets are only told apart by their job, and beyond twice as many not at all.
 const TARGETS_MAX: usize = 10_000;
-
-/// The time of a stored sample.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct SampleTime {
-    pub(super) time_ms: Timestamp,
-    pub(super) is_stale: bool,
-}
-
-impl SampleTime {
-    /// Returns the floats of a series in order, and then its histograms.
-    pub(super) fn all_of(series: &RawSeries) -> impl Iterator<Item = Self> {
-        let floats =
-            series.timestamps.iter().zip(&series.values).map(|(time_ms, value)| Self { time_ms: *time_ms, is_stale: is_stale(*value) });
-        floats.chain(series.histograms.iter().map(|one| Self { time_ms: one.timestamp_ms, is_stale: one.histogram.is_stale() }))
-    }
-}
 
 /// Which samples the series of one scope have.
 #[derive(Clone, Debug)]

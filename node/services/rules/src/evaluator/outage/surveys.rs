@@ -1,15 +1,15 @@
 //! Reads the surveys of a workspace's selectors, and shares them between its rule groups.
 
 use super::catalog::RuleCatalog;
-use super::survey::{HISTORY_MS, SampleTime, Survey, SurveyBuilder};
+use super::survey::{HISTORY_MS, Survey, SurveyBuilder};
 use super::{BacklogTimes, Outage, monitor};
 use crate::RulesHandle;
 use db_client::CallError;
 use db_client::TargetScope;
 use db_client::query::{QueryFailure, QueryScope};
+use db_client::sample_times::{SampleTime, fold};
 use model::{Labels, Matcher, Timestamp};
 use parking_lot::Mutex;
-use promql::RawSeries;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -192,39 +192,12 @@ impl Surveys {
 }
 
 async fn read(request: &SurveyRequest<'_>, matchers: &[Matcher], builder: SurveyBuilder) -> Result<SurveyBuilder, QueryFailure> {
-    let range = builder.range();
     let catalog = Arc::clone(&request.catalog);
-    let collector = SeriesCollector { builder: builder.clone(), catalog, labels: Labels::empty(), samples: Vec::new() };
-    let collector = Arc::new(Mutex::new(collector));
-    let visitor = Arc::clone(&collector);
-    request.node.querier.scan(&request.scope, matchers.to_vec(), range, Arc::new(move |part| visitor.lock().add(part))).await?;
-    let mut collector = collector.lock();
-    collector.end_series();
-    Ok(std::mem::replace(&mut collector.builder, builder))
-}
-
-/// Joins the parts of each series, and leaves out the results of the workspace's own rules.
-struct SeriesCollector {
-    builder: SurveyBuilder,
-    catalog: Arc<RuleCatalog>,
-    labels: Labels,
-    samples: Vec<SampleTime>,
-}
-
-impl SeriesCollector {
-    fn add(&mut self, part: RawSeries) {
-        if part.labels != self.labels {
-            self.end_series();
-            self.labels = part.labels.clone();
+    // The results of the workspace's own rules are left out.
+    let add = move |builder: &mut SurveyBuilder, labels: &Labels, samples: &[SampleTime]| {
+        if samples.last().is_some_and(|newest| catalog.writer_of(labels.metric_name(), newest.time_ms).is_none()) {
+            builder.add(TargetScope::of(labels), samples);
         }
-        self.samples.extend(SampleTime::all_of(&part));
-    }
-
-    fn end_series(&mut self) {
-        self.samples.sort_unstable();
-        if self.samples.last().is_some_and(|newest| self.catalog.writer_of(self.labels.metric_name(), newest.time_ms).is_none()) {
-            self.builder.add(TargetScope::of(&self.labels), &self.samples);
-        }
-        self.samples.clear();
-    }
+    };
+    fold(&*request.node.querier, &request.scope, matchers.to_vec(), builder.range(), builder, add).await
 }
