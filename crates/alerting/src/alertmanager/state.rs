@@ -10,7 +10,7 @@ mod notifications;
 mod silences;
 mod step_back;
 
-pub use copy::Notified;
+pub use copy::{Notified, Told};
 pub use memory::StateMemory;
 
 use super::Shared;

@@ -32,6 +32,44 @@ struct SentLog {
     notification: Notification,
 }
 
+/// When copies last told receivers that an alert fires, and that it is resolved. One copy has each alert in only one of the two.
+///
+/// Both sides of a partition notify, and they can disagree. A receiver believes the later one.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Told {
+    firing_ms: BTreeMap<Fingerprint, Timestamp>,
+    resolved_ms: BTreeMap<Fingerprint, Timestamp>,
+}
+
+impl Told {
+    /// Notes a notification of this copy.
+    pub fn note(&mut self, notification: &Notification, now_ms: Timestamp) {
+        for alert in notification.firing.iter() {
+            self.resolved_ms.remove(alert);
+            self.firing_ms.insert(*alert, now_ms);
+        }
+        for alert in notification.resolved.iter() {
+            self.firing_ms.remove(alert);
+            self.resolved_ms.insert(*alert, now_ms);
+        }
+    }
+
+    fn merge(&mut self, other: &Self) {
+        for (own, other) in [(&mut self.firing_ms, &other.firing_ms), (&mut self.resolved_ms, &other.resolved_ms)] {
+            for (alert, time_ms) in other {
+                let known_ms = own.entry(*alert).or_insert(*time_ms);
+                *known_ms = (*known_ms).max(*time_ms);
+            }
+        }
+    }
+
+    /// Whether a copy has resolved an alert after `time_ms`.
+    #[must_use]
+    pub fn is_resolved_after(&self, alert: Fingerprint, time_ms: Timestamp) -> bool {
+        self.resolved_ms.get(&alert).is_some_and(|resolved_ms| *resolved_ms > time_ms)
+    }
+}
+
 impl State {
     fn delivered(&self) -> impl Iterator<Item = (GroupId, &String, &Delivered)> {
         let logs = self.groups.iter().flat_map(|(id, record)| record.logs.iter().map(|(name, log)| (*id, name, log)));
@@ -97,27 +135,94 @@ impl State {
             }
             // The copy has counted revisions on its own.
             notification.mark = last.map_or(Mark::default(), |last| last.notification.mark);
-            let group = GroupName { id, receiver: String::new(), labels: Default::default() };
-            Begin {
-                group,
-                first_flush_ms,
-                integration,
-                previous: last.map(|last| last.notification.id.clone()),
-                notification,
-                is_silent: true,
-            }
+            silent_begin(id, integration, SentLog { first_flush_ms, notification }, last)
         };
-        let begins = logs.into_iter().flat_map(|(id, logs)| logs.into_iter().map(move |(integration, log)| begin(id, integration, log)));
-        let bytes = |begin: &Begin| LOG_BYTES + (begin.notification.firing.len() + begin.notification.resolved.len()) * Fingerprint::BYTES;
-        batches(begins, bytes).into_iter().map(Command::Begin).collect()
+        commands(logs.into_iter().flat_map(|(id, logs)| logs.into_iter().map(move |(integration, log)| begin(id, integration, log))))
+    }
+
+    /// Adds what the copy `one` has told to `all`. Returns its alerts that receivers take for resolved, although another side has paged.
+    #[must_use]
+    pub fn overruled_alerts(&self, one: &Told, all: &mut Told) -> BTreeSet<Fingerprint> {
+        all.merge(one);
+        // A log that a copy has added to has the time of the handover, so the first time that is seen here counts.
+        for (.., last) in self.delivered() {
+            for alert in last.notification.firing.iter().filter(|alert| one.resolved_ms.contains_key(alert)) {
+                all.firing_ms.entry(*alert).or_insert(last.time_ms);
+            }
+        }
+        let is_overruled = |alert: &&Fingerprint| all.firing_ms.get(alert).is_some_and(|time_ms| all.is_resolved_after(**alert, *time_ms));
+        one.firing_ms.keys().chain(one.resolved_ms.keys()).filter(is_overruled).copied().collect()
+    }
+
+    /// Returns the commands that remove alerts from the log. They then page if they fire, and are not resolved again.
+    #[must_use]
+    pub fn forget_notifications(&self, alerts: &BTreeSet<Fingerprint>) -> Vec<Command> {
+        let affected = self.delivered().filter(|(.., last)| !last.notification.firing.is_disjoint(alerts));
+        commands(affected.map(|(id, integration, last)| {
+            let mut log = SentLog { first_flush_ms: self.groups[&id].first_flush_ms, notification: last.notification.clone() };
+            log.notification.firing.make_mut().retain(|alert| !alerts.contains(alert));
+            silent_begin(id, integration.clone(), log, Some(last))
+        }))
     }
 }
 
+/// Returns the decision that replaces `last` in the log, and sends nothing.
+fn silent_begin(id: GroupId, integration: String, SentLog { first_flush_ms, notification }: SentLog, last: Option<&Delivered>) -> Begin {
+    let group = GroupName { id, receiver: String::new(), labels: Default::default() };
+    Begin { group, first_flush_ms, integration, previous: last.map(|last| last.notification.id.clone()), notification, is_silent: true }
+}
+
+fn commands(begins: impl Iterator<Item = Begin>) -> Vec<Command> {
+    let bytes = |begin: &Begin| LOG_BYTES + (begin.notification.firing.len() + begin.notification.resolved.len()) * Fingerprint::BYTES;
+    batches(begins, bytes).into_iter().map(Command::Begin).collect()
+}
+
 impl Notified {
-    /// Returns the commands that have the group resolve the notified alerts. Those that its rules fire ignore them.
+    /// Returns the commands that have the group resolve the notified alerts, except the `overruled`. Those that its rules fire ignore them.
     #[must_use]
-    pub fn into_resolutions(self, now_ms: Timestamp) -> Vec<Command> {
+    pub fn into_resolutions(mut self, overruled: &BTreeSet<Fingerprint>, now_ms: Timestamp) -> Vec<Command> {
+        self.alerts.retain(|alert| !overruled.contains(&Fingerprint::of(&alert.labels)));
         let ending = self.alerts.into_iter().map(|alert| Alert { ends_at_ms: now_ms + ENDS_AFTER_MS, expiry: Expiry::Client, ..alert });
         batches(ending, Alert::bytes).into_iter().map(Command::PutAlerts).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::alertmanager::log::Reason;
+
+    const ALERT: Fingerprint = Fingerprint(7);
+
+    fn notification(is_firing: bool) -> Notification {
+        let [firing, resolved] = [is_firing, !is_firing].map(|has| BTreeSet::from_iter(has.then_some(ALERT)).into());
+        Notification { id: is_firing.to_string(), reason: Reason::First, mark: Mark::default(), firing, resolved }
+    }
+
+    /// The group pages at the first of the times, if `has_paged`. Each of two copies pages or resolves at another one.
+    #[test]
+    fn after_all_handovers_the_log_has_an_alert_only_if_the_last_notification_was_a_page() {
+        for times_ms in [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]] {
+            for is_page @ [has_paged, ..] in (0..8).map(|bits| [1, 2, 4].map(|bit| bits & bit != 0)) {
+                let (mut state, mut all) = (State::default(), Told::default());
+                let log = |is_firing| SentLog { first_flush_ms: 0, notification: notification(is_firing) };
+                if has_paged {
+                    state.apply(times_ms[0], Command::Begin(vec![silent_begin(Fingerprint(1), "webhook[0]".into(), log(true), None)]));
+                }
+                for copy in 1..3 {
+                    let mut told = Told::default();
+                    told.note(&notification(is_page[copy]), times_ms[copy]);
+                    let logs = [(Fingerprint(1), [("webhook[0]".to_owned(), log(is_page[copy]))].into())].into();
+                    let overruled = state.overruled_alerts(&told, &mut all);
+                    let adopting = state.adopt_notifications(&Notified { logs, ..Notified::default() }, 0);
+                    adopting.into_iter().for_each(|command| _ = state.apply(10, command));
+                    state.forget_notifications(&overruled).into_iter().for_each(|command| _ = state.apply(10, command));
+                }
+                let last = (0..3).filter(|side| *side > 0 || has_paged).max_by_key(|side| times_ms[*side]).unwrap();
+                let is_logged = state.notified_alerts().contains(&ALERT);
+                // A page of the group that follows those of both copies can come again.
+                assert!(is_logged == is_page[last] || last == 0, "{times_ms:?} {is_page:?}");
+            }
+        }
     }
 }

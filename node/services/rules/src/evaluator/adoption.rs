@@ -8,7 +8,10 @@ use super::room::RuleRoom;
 use super::state::{Command, Commit, Edit, GroupId, GroupState, Outcome, State};
 use crate::RulesHandle;
 use crate::group::Leader;
+use alerting::LabelSet;
+use alerting::alertmanager::alert::Fingerprint;
 use alerting::alertmanager::limits::batches;
+use alerting::alertmanager::state::Told;
 use alerting::rules::{Alert, AlertState, Change, LateNotice, Lifecycle, RuleState};
 use db_client::CallError;
 use model::Timestamp;
@@ -21,6 +24,15 @@ pub(crate) struct CopiedRule {
     pub(crate) key: u64,
     generator_url: String,
     pub(crate) alerts: Vec<Alert>,
+}
+
+/// Where adopted alerts come from.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Adoption<'a> {
+    /// When the copy was made.
+    pub(crate) copied_ms: Timestamp,
+    /// What it and the other copies have told receivers.
+    pub(crate) told: &'a Told,
 }
 
 /// Returns the alerts of a copy that it has evaluated, and that `is_wanted` accepts with the key of their rule.
@@ -41,9 +53,9 @@ pub(crate) fn export(state: &State, is_wanted: impl Fn(u64, &Alert) -> bool) -> 
     copied
 }
 
-/// Commits the alerts of a copy from `copied_ms`, and returns whether all rules are evaluated in time again.
-pub(crate) async fn adopt(node: &RulesHandle, leader: &Leader, copied_ms: Timestamp, rules: Vec<CopiedRule>) -> Result<bool, CallError> {
-    let now_ms = leader.now()?;
+/// Commits the alerts of a copy, and returns whether all rules are evaluated in time again.
+pub(crate) async fn adopt(node: &RulesHandle, leader: &Leader, from: Adoption<'_>, rules: Vec<CopiedRule>) -> Result<bool, CallError> {
+    let (now_ms, copied_ms) = (leader.now()?, from.copied_ms);
     let is_behind = || leader.read(|state| state.evaluator.oldest_pending_ms()).is_some_and(|slot_ms| now_ms - slot_ms > FAILOVER_MS_MAX);
     if is_behind() && monitor::outages(node, leader.workspace()).last().is_some_and(|outage| !outage.has_ended_by(copied_ms)) {
         leader.evaluator().recovery.note_copy(now_ms);
@@ -53,7 +65,7 @@ pub(crate) async fn adopt(node: &RulesHandle, leader: &Leader, copied_ms: Timest
         for rule in &rules {
             let alerts = rule.alerts.iter().filter(|alert| (alert.state() == AlertState::Firing) == is_firing);
             for batch in batches(alerts, |alert| alert.load().stored_bytes) {
-                Box::pin(commit(node, leader, rule, &batch, copied_ms)).await?;
+                Box::pin(commit(node, leader, rule, &batch, from)).await?;
             }
         }
     }
@@ -61,8 +73,8 @@ pub(crate) async fn adopt(node: &RulesHandle, leader: &Leader, copied_ms: Timest
 }
 
 /// Stages nothing, because the driver of the group may be doing so. Of two commits with one sequence number, the second is ignored.
-async fn commit(node: &RulesHandle, leader: &Leader, rule: &CopiedRule, alerts: &[&Alert], copied_ms: Timestamp) -> Result<(), CallError> {
-    let now_ms = leader.now()?;
+async fn commit(node: &RulesHandle, leader: &Leader, rule: &CopiedRule, alerts: &[&Alert], from: Adoption<'_>) -> Result<(), CallError> {
+    let (now_ms, Adoption { copied_ms, told }) = (leader.now()?, from);
     let read = |group: &GroupState| {
         let stored = group.rules.get(&rule.key).map(|stored| stored.alerts.clone()).unwrap_or_default();
         (group.sequence + 1, group.cursor, group.waiting.get(&rule.key).copied().unwrap_or(group.cursor.slot_ms), stored.0)
@@ -74,7 +86,12 @@ async fn commit(node: &RulesHandle, leader: &Leader, rule: &CopiedRule, alerts: 
     if evaluated_ms >= copied_ms.max(now_ms - cursor.interval_ms - FAILOVER_MS_MAX) {
         return Ok(());
     }
-    let newer = alerts.iter().filter(|alert| is_newer(alert, &stored, evaluated_ms));
+    let is_over = |alert: &Alert| {
+        let fingerprint = || leader.read(|state| Fingerprint::of(&state.alertmanager.labels_of_rule_alert(LabelSet::from(&alert.labels))));
+        alert.state() == AlertState::Firing
+            && alert.lifecycle.fired_at_ms.is_some_and(|fired_ms| told.is_resolved_after(fingerprint(), fired_ms))
+    };
+    let newer = alerts.iter().filter(|alert| is_newer(alert, &stored, evaluated_ms, is_over));
     let changes: Vec<Change> = newer.flat_map(|alert| changes_of(alert, now_ms)).collect();
     if changes.is_empty() {
         return Ok(());
@@ -94,9 +111,14 @@ async fn commit(node: &RulesHandle, leader: &Leader, rule: &CopiedRule, alerts: 
 }
 
 /// Each side of a partition has a copy. When it heals, they see each other's targets, and begin an alert that one of them has fired already.
-fn is_newer(alert: &Alert, stored: &RuleState, evaluated_ms: Timestamp) -> bool {
+/// An incident `is_over` if one side has resolved it, even if the other could not.
+fn is_newer(alert: &Alert, stored: &RuleState, evaluated_ms: Timestamp, is_over: impl Fn(&Alert) -> bool) -> bool {
     let Some(changed_ms) = alert.lifecycle.changed_ms.filter(|changed_ms| *changed_ms > evaluated_ms) else { return false };
-    match stored.find(&alert.labels).map(|known| (known.state(), known.lifecycle.fired_at_ms, alert.state())) {
+    let known = stored.find(&alert.labels);
+    if let Some(known) = known.filter(|known| is_over(known) != is_over(alert)) {
+        return is_over(known);
+    }
+    match known.map(|known| (known.state(), known.lifecycle.fired_at_ms, alert.state())) {
         Some((AlertState::Firing, fired_at_ms, AlertState::Pending)) if fired_at_ms > Some(evaluated_ms) => false,
         Some((AlertState::Pending, _, AlertState::Firing)) => true,
         _ => stored.is_due(&alert.labels, changed_ms),

@@ -8,7 +8,7 @@ use crate::alertmanager;
 use crate::group::{Command, WorkspaceState};
 use alerting::LabelSet;
 use alerting::alertmanager::alert::{Fingerprint, NEVER};
-use alerting::alertmanager::state::Notified;
+use alerting::alertmanager::state::{Notified, Told};
 use alerting::rules::{Alert, AlertState, Change, RuleState};
 use bytes::Bytes;
 use db_client::leadership::Term;
@@ -42,6 +42,7 @@ struct Contents {
     group: GroupState<WorkspaceState>,
     /// The alerts that the group has notified, for as long as they fire.
     notified: BTreeSet<Fingerprint>,
+    told: Told,
 }
 
 /// Takes the place of a Raft term.
@@ -79,7 +80,7 @@ impl StateCopy {
             origin,
             made_ms: node.metadata.time().latest(),
             metadata: Arc::clone(&node.metadata),
-            contents: Arc::new(RwLock::new(Contents { group, notified })),
+            contents: Arc::new(RwLock::new(Contents { group, notified, told: Told::default() })),
             changes: watch::Sender::new(()),
             inherited,
             notice: format!(
@@ -136,13 +137,20 @@ impl StateCopy {
 
     /// Returns what receivers have been told from `since_ms` on. O(alerts).
     pub(super) fn notified_since(&self, since_ms: Timestamp) -> Notified {
-        let Contents { group, notified } = &*self.contents.read();
+        let Contents { group, notified, .. } = &*self.contents.read();
         group.workspaces.values().next().map(|state| state.alertmanager.notified_since(since_ms, notified)).unwrap_or_default()
+    }
+
+    pub(super) fn told(&self) -> Told {
+        self.contents.read().told.clone()
     }
 }
 
 impl Contents {
     fn apply(&mut self, entry: Entry<Command>) -> serde_json::Result<Bytes> {
+        if let Command::Alertmanager(alertmanager::Command::Begin(begins)) = &entry.command {
+            begins.iter().for_each(|begin| self.told.note(&begin.notification, entry.time_ms));
+        }
         let outcome = WorkspaceState::apply(&mut self.group, entry)?;
         for WorkspaceState { alertmanager: state, time_ms, .. } in self.group.workspaces.values_mut() {
             let has_ended = |fingerprint: &Fingerprint| !state.alerts().get(fingerprint).is_some_and(|stored| stored.is_open);

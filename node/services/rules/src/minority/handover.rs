@@ -5,9 +5,9 @@
 
 use super::{StateCopy, reachable_holders};
 use crate::RulesHandle;
-use crate::evaluator::adoption::{self, CopiedRule};
+use crate::evaluator::adoption::{self, Adoption, CopiedRule};
 use crate::group::{Leader, hand_over, has_copy_on};
-use alerting::alertmanager::state::Notified;
+use alerting::alertmanager::state::{Notified, Told};
 use alerting::rules::{Alert, AlertState};
 use db_client::CallError;
 use futures::future::join_all;
@@ -35,6 +35,8 @@ pub(crate) struct Handover {
     copied_ms: Timestamp,
     rules: Vec<CopiedRule>,
     notified: Notified,
+    /// Empty after the first round.
+    told: Told,
 }
 
 /// What a copy has handed over.
@@ -56,7 +58,8 @@ impl Progress {
         let rules = leader.read(|state| adoption::export(&state.evaluator, |rule, alert| is_first || is_new(rule, alert)));
         let fired: Vec<_> = rules.iter().flat_map(|rule| rule.alerts.iter().map(|alert| identity(rule.key, alert))).collect();
         let notified = copy.notified_since(self.taken_ms.unwrap_or(copy.made_ms));
-        match hand_over(node, leader.workspace(), Handover { copied_ms: copy.made_ms, rules, notified }).await {
+        let told = if is_first { copy.told() } else { Told::default() };
+        match hand_over(node, leader.workspace(), Handover { copied_ms: copy.made_ms, rules, notified, told }).await {
             Ok(true) => return true,
             Ok(false) => {
                 self.taken_ms = Some(now_ms);
@@ -77,6 +80,15 @@ impl Progress {
 pub(crate) struct Settlement {
     at: watch::Sender<Option<Instant>>,
     asking: Mutex<()>,
+    /// What the copies of the last outage have told receivers. The lock also keeps their rounds apart.
+    told: Mutex<ToldByCopies>,
+}
+
+#[derive(Debug, Default)]
+struct ToldByCopies {
+    all: Told,
+    /// When the last round came.
+    at: Option<Instant>,
 }
 
 fn is_settled(at: &Option<Instant>) -> bool {
@@ -85,14 +97,20 @@ fn is_settled(at: &Option<Instant>) -> bool {
 
 /// Takes a round on the leader, and returns whether its rules have caught up.
 pub(crate) async fn serve(node: &RulesHandle, leader: &Leader, handover: Handover) -> Result<bool, CallError> {
-    let Handover { copied_ms, rules, notified } = handover;
+    let Handover { copied_ms, rules, notified, told } = handover;
+    let mut copies = leader.settlement.told.lock().await;
     leader.confirm().await?;
+    if copies.at.replace(Instant::now()).is_some_and(|at| at.elapsed() > STALL) {
+        copies.all = Told::default();
+    }
+    let overruled = leader.read(|state| state.alertmanager.clone()).overruled_alerts(&told, &mut copies.all);
     // The log goes first, so that the alerts find themselves notified.
     for command in leader.read(|state| state.alertmanager.clone()).adopt_notifications(&notified, copied_ms) {
         leader.propose_alertmanager(command).await?;
     }
-    let has_caught_up = adoption::adopt(node, leader, copied_ms, rules).await?;
-    for command in notified.into_resolutions(leader.now()?) {
+    let has_caught_up = adoption::adopt(node, leader, Adoption { copied_ms, told: &copies.all }, rules).await?;
+    let forgetting = leader.read(|state| state.alertmanager.clone()).forget_notifications(&overruled);
+    for command in forgetting.into_iter().chain(notified.into_resolutions(&overruled, leader.now()?)) {
         leader.propose_alertmanager(command).await?;
     }
     leader.settlement.at.send_replace(Some(Instant::now()));
@@ -110,7 +128,7 @@ pub(super) async fn has_copy(node: &Arc<RulesHandle>, stores: &[StoreId], worksp
 /// # Errors
 /// This node no longer leads.
 pub(crate) async fn await_copy(node: &Arc<RulesHandle>, leader: &Leader, pending_ms: Option<Timestamp>) -> Result<(), CallError> {
-    let Settlement { at, asking } = &leader.settlement;
+    let Settlement { at, asking, .. } = &leader.settlement;
     let is_behind = pending_ms.is_some_and(|pending_ms| node.metadata.time().latest() - pending_ms > model::time::millis(STALL));
     if !is_behind || leader.copy().is_some() || is_settled(&at.borrow()) {
         return Ok(());
