@@ -79,6 +79,8 @@ pub(super) struct Writer<'a> {
     ha_spans: Option<Spans>,
     /// The newest sample that the series had when it was last offered one of an HA replica.
     ha_previous_ms: Option<Timestamp>,
+    /// The newest float of the row, if it has several and `ha_spans` is set.
+    ha_row_end_ms: Option<Timestamp>,
     /// The newest sample that was offered to a series of another HA replica.
     ha_reached_ms: Option<Timestamp>,
     /// See [`Written::filled_ms`].
@@ -116,6 +118,7 @@ impl<'a> Writer<'a> {
             ha: None,
             ha_spans: None,
             ha_previous_ms: None,
+            ha_row_end_ms: None,
             ha_reached_ms: None,
             filled_ms: Vec::new(),
             gap_change: None,
@@ -191,6 +194,7 @@ impl<'a> Writer<'a> {
                 self.pass_over(&mut rows, row)?;
                 continue;
             }
+            self.look_ahead(&rows, row)?;
             match (slot, row.series) {
                 (Some(slot), _) => self.row(state, &mut head, &mut rows, row, slot)?,
                 (None, SeriesRef::Created(at)) => self.new_row(state, &mut head, &mut rows, row, at as usize)?,

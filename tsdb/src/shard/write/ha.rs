@@ -5,7 +5,7 @@
 
 use super::handover::SeriesOffer;
 use super::{Writer, known_newest};
-use crate::entry::{Created, RulesVersion, Twin};
+use crate::entry::{Created, EntryError, RulesVersion, Twin, WriteRow, WriteRows};
 use crate::head::Head;
 use crate::import::HaReplica;
 use crate::record::Content;
@@ -69,11 +69,18 @@ impl HaSender {
     }
 
     /// Whether a sample at `t` may be from a target with old timestamps, which the earlier replicas had not reached when they were
-    /// elected. That is so if the sender is current, has passed them, and continues a series that ends at `newest_ms`.
-    fn may_have_old_timestamp(&self, state: &Replicated, t: Timestamp, newest_ms: Option<Timestamp>) -> bool {
+    /// elected. That is so if the sender is current, has passed them, and continues a series that ends at `newest_ms`. A row that is itself
+    /// current at `row_end_ms` is a backlog instead.
+    fn may_have_old_timestamp(
+        &self,
+        state: &Replicated,
+        t: Timestamp,
+        newest_ms: Option<Timestamp>,
+        row_end_ms: Option<Timestamp>,
+    ) -> bool {
         let ElectionTimes { progress_ms, failover_ms, timeout_ms, .. } = self.times;
-        let is_current = progress_ms > failover_ms.max(Some(state.time_ms.saturating_sub(timeout_ms)));
-        self.role == HaRole::Elected && is_current && newest_ms < Some(t) && Some(t) <= failover_ms
+        let is_current = |time_ms: Option<Timestamp>| time_ms > failover_ms.max(Some(state.time_ms.saturating_sub(timeout_ms)));
+        self.role == HaRole::Elected && is_current(progress_ms) && !is_current(row_end_ms) && newest_ms < Some(t) && Some(t) <= failover_ms
     }
 
     /// Returns the owner of a series as the sender's election sees it, and the claim to it of any other shard of the Operator.
@@ -104,11 +111,24 @@ impl HaSender {
 }
 
 impl Writer<'_> {
+    /// Notes how far the next row reaches.
+    #[inline]
+    pub(super) fn look_ahead(&mut self, rows: &WriteRows<'_>, row: WriteRow) -> Result<(), Fault> {
+        self.ha_row_end_ms = None;
+        if row.samples > 1 && self.ha_spans.is_some() {
+            let mut ahead = rows.clone();
+            for _ in 0..row.samples {
+                self.ha_row_end_ms = self.ha_row_end_ms.max(Some(ahead.next_sample().map_err(EntryError::from)?.timestamp_ms));
+            }
+        }
+        Ok(())
+    }
+
     /// Whether another replica covers `t` with a series of its own, because a label names each replica.
     fn repeats(&self, state: &Replicated, t: Timestamp, newest_ms: Option<Timestamp>, labels: impl FnOnce() -> Option<Labels>) -> bool {
         let (Some(sender), Some(spans)) = (&self.ha, &self.ha_spans) else { return false };
         !spans.is_open(sender.replica, sender.role == HaRole::Elected, t)
-            && !sender.may_have_old_timestamp(state, t, newest_ms)
+            && !sender.may_have_old_timestamp(state, t, newest_ms, self.ha_row_end_ms)
             && labels().is_some_and(|labels| HaReplica::is_named_in(&labels, sender.replica, state.map.placement_key))
     }
 
@@ -152,10 +172,10 @@ impl Writer<'_> {
             self.ha_reached_ms = self.ha_reached_ms.max(Some(t.min(state.time_ms)));
         }
         let offer = SeriesOffer { head, slot, sid: series.sid, placement: series.placement, owner, newest, sample };
-        // A shard of the Operator keeps a series until it ends it, or its next sample is overdue.
+        // A shard of the Operator keeps a series until it ends it, or its next sample is overdue. The elected replicas of the others go first.
+        let grace_ms = if sender.role == HaRole::Elected { sender.times.timeout_ms } else { 2 * sender.times.timeout_ms };
         let has_ended = newest.is_some_and(|(_, content)| content.is_some_and(Content::is_stale));
-        let is_claimed =
-            |claim: OperatorClaim| !has_ended && newest_ms > Some(t.saturating_sub(claim.interval_ms() + sender.times.timeout_ms));
+        let is_claimed = |claim: OperatorClaim| !has_ended && newest_ms > Some(t.saturating_sub(claim.interval_ms() + grace_ms));
         let labels = || Some(self.shard.labels_of_series(series));
         if rival_claim.is_some_and(is_claimed) || (owner != SeriesOwner::Sender && self.repeats(state, t, newest_ms, labels)) {
             return Ok(self.count_deduplicated(true, sample.content));
