@@ -13,7 +13,9 @@ use std::time::Duration;
 /// The binary does not link `interpose.rs`.
 pub fn enter(seed: u64, log: Option<&str>) -> io::Result<()> {
     if let Some(filter) = log {
-        tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).with_ansi(false).init();
+        // On this thread, it would seed the hash maps with real randomness, and the run would differ from one without a log.
+        let install = || tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).with_ansi(false).init();
+        std::thread::scope(|scope| _ = scope.spawn(install));
     }
     interposed::enter(seed);
     if !interposed::is_effective() {
