@@ -50,6 +50,9 @@ pub(in crate::evaluator) async fn evaluate(
         let mut result = RuleResult::default();
         let evaluated = run.rule(index, &mut Duration::default(), &mut result).await;
         let (turn, _work) = (run.turn.take().unwrap_or_default(), std::mem::take(&mut run.work));
+        if role.feeds_alerts {
+            reader.note_turn(group.compiled[index].key, &turn);
+        }
         match evaluated {
             Ok(outcome) if role.feeds_alerts && !turn.is_idle() => run.keep(reader, index, &turn, outcome).await?,
             Ok(_) => {}

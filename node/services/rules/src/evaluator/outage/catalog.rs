@@ -76,11 +76,11 @@ impl RuleCatalog {
         self.rules.partition_point(|rule| rule.group < *group)..self.rules.partition_point(|rule| rule.group <= *group)
     }
 
-    /// Returns the schedule of the rule that has written a sample. A sender can write a metric of the same name, but hardly at the time
+    /// Returns the rule that has written a sample. A sender can write a metric of the same name, but hardly at the time
     /// of a slot.
-    pub(super) fn writer_of(&self, metric: &str, time_ms: Timestamp) -> Option<Schedule> {
-        let mut schedules = self.writers.get(metric).into_iter().flatten().map(|number| self.rules[*number].schedule);
-        schedules.find(|schedule| schedule.sample_at(time_ms) == time_ms)
+    pub(super) fn writer_of(&self, metric: &str, time_ms: Timestamp) -> Option<&CatalogRule> {
+        let mut rules = self.writers.get(metric).into_iter().flatten().map(|number| &self.rules[*number]);
+        rules.find(|rule| rule.schedule.sample_at(time_ms) == time_ms)
     }
 
     /// Whether a rule, or one that it depends on, reads samples that are older than `age_ms`.

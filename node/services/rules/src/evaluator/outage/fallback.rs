@@ -121,6 +121,11 @@ impl FallbackReader<'_> {
         live.map(|series| series.labels.clone()).collect()
     }
 
+    /// Notes which results of a rule are frozen, for the rules that read them.
+    pub(crate) fn note_turn(&self, rule: u64, turn: &RuleTurn) {
+        self.recovery.fallback.lock().turns.insert(rule, turn.clone());
+    }
+
     /// Keeps the results of a rule for the rules that read them.
     pub(crate) async fn keep(&self, samples: Vec<RuleSample>) -> Result<(), Failure> {
         let (results, workspace, now_ms) = (Arc::clone(&self.node.unwritten_results), Arc::clone(&self.workspace), self.times.end_ms);
@@ -144,9 +149,10 @@ impl FallbackReader<'_> {
             let work = move || (series_states(&gathered, &catalog, times), gathered.source.series().cloned().collect::<Vec<_>>());
             let (states, found) = self.node.local.compute(work).await.map_err(|error| error.to_string())?;
             let mut scopes = MissingScopes::default();
-            for (found, SeriesState { scope, origin, silent_since_ms, is_overdue }) in found.iter().zip(states) {
+            for (found, SeriesState { scope, origin, silent_since_ms, is_overdue, ended_by }) in found.iter().zip(states) {
                 let is_missing = match (silent_since_ms, origin) {
-                    (None, _) => false,
+                    // A frozen rule cannot tell whether its series has returned.
+                    (None, _) => ended_by.is_some_and(|rule| self.recovery.fallback.lock().is_frozen(rule, &found.labels)),
                     (Some(_), Origin::Rule { .. }) => is_overdue,
                     (Some(newest_ms), _) => {
                         let target = self.current_targets.get_or_init(|| self.find_current_targets()).await.get(&scope.key());
@@ -245,18 +251,28 @@ struct SeriesState {
     silent_since_ms: Option<Timestamp>,
     /// Whether it was also alive when the outage began.
     is_overdue: bool,
+    /// The key of the rule that has ended it with a stale marker.
+    ended_by: Option<u64>,
 }
 
 fn series_states(gathered: &Gathered, catalog: &RuleCatalog, times: ReadTimes) -> Vec<SeriesState> {
     let judge = |series: &RawSeries| {
         let (samples, is_buffered) = (sample_times(series), gathered.buffered.contains(&series.labels));
-        let origin = match samples.last().and_then(|newest| catalog.writer_of(series.labels.metric_name(), newest.time_ms)) {
+        let writer = samples.last().and_then(|newest| catalog.writer_of(series.labels.metric_name(), newest.time_ms));
+        let origin = match writer.map(|writer| writer.schedule) {
             Some(writer) => Origin::Rule { due_after_ms: writer.interval_ms + writer.query_offset_ms + BUFFER_DELAY_MS },
             None if is_buffered => Origin::Scraped,
             None => Origin::Stored,
         };
         let silent_since_ms = samples.last().filter(|_| is_overdue(&samples, origin, times.of_any_age())).map(|newest| newest.time_ms);
-        SeriesState { scope: TargetScope::of(&series.labels), origin, silent_since_ms, is_overdue: is_overdue(&samples, origin, times) }
+        let ended_by = writer.filter(|_| samples.last().is_some_and(|newest| newest.is_stale)).map(|writer| writer.key);
+        SeriesState {
+            scope: TargetScope::of(&series.labels),
+            origin,
+            silent_since_ms,
+            ended_by,
+            is_overdue: is_overdue(&samples, origin, times),
+        }
     };
     gathered.source.series().map(judge).collect()
 }

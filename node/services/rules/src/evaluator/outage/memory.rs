@@ -1,6 +1,7 @@
 //! What the leader of a workspace remembers of a fallback, until the rules have recovered from its outage.
 
-use model::{StoreId, Timestamp};
+use super::RuleTurn;
+use model::{Labels, StoreId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// No alert is resolved for this long after samples in memory may have been lost. New ones then fill the shortest ranges.
@@ -16,6 +17,8 @@ pub(super) struct FallbackMemory {
     pub(super) lost_ms: Option<Timestamp>,
     /// When a node that has acted without the control group handed over.
     pub(super) copy_ms: Option<Timestamp>,
+    /// By key, what took part in the last slot of each rule that alerts depend on.
+    pub(super) turns: BTreeMap<u64, RuleTurn>,
     /// The process on each reachable node.
     processes: Option<BTreeMap<StoreId, u64>>,
 }
@@ -26,6 +29,10 @@ impl FallbackMemory {
             self.lost_ms = Some(now_ms);
         }
         self.processes = Some(processes);
+    }
+
+    pub(super) fn is_frozen(&self, rule: u64, series: &Labels) -> bool {
+        self.turns.get(&rule).is_some_and(|turn| turn.of(series).is_none())
     }
 
     /// Whether an empty result at this time can be due to lost samples.
