@@ -5,7 +5,9 @@ mod monitored;
 
 use crate::support::{NO_USAGE_TRACKING, call, control_leader, value, wait_level};
 use alerting::receivers::Content;
-use monitored::{INTERVAL_MS, Monitored, OUTAGE_MS, RESERVE_BYTES, TARGETS, TROUBLES, Troubles, fatal_pair, generate_troubles_outside};
+use monitored::{
+    DELAY_MS_MAX, INTERVAL_MS, Monitored, OUTAGE_MS, RESERVE_BYTES, TARGETS, TROUBLES, Troubles, fatal_pair, generate_troubles,
+};
 use parking_lot::Mutex;
 use sim::scenario::{self, Node};
 use std::sync::Arc;
@@ -15,11 +17,6 @@ async fn waiting(node: Node<'_>) -> String {
     let groups = node.get("/api/v1/rules").await.assert_status(200).json()["data"]["groups"].take();
     let rules = groups.as_array().unwrap().iter().flat_map(|group| group["rules"].as_array().unwrap().iter().chain([group]));
     rules.filter_map(|one| Some(format!("{}: {}\n", one["name"].as_str()?, one["waiting"].as_str()?))).collect()
-}
-
-/// A series that vanishes just as a shard loses its majority can miss its page, which `limitations.md` lists.
-fn troubles_apart_from_the_crash(cluster: &scenario::Cluster, start_ms: i64) -> Troubles {
-    generate_troubles_outside(cluster, start_ms, &(start_ms - INTERVAL_MS..start_ms + 3 * INTERVAL_MS))
 }
 
 /// A time in which two nodes are dead.
@@ -71,7 +68,7 @@ impl<'m, 'c> Outage<'m, 'c> {
 fn generated_troubles_of_scraped_targets_page_once_while_a_shard_has_no_majority() {
     scenario::run(async |cluster| {
         let monitored = Monitored::start::<5>(cluster, 5).await;
-        let outage = Outage::begin(&monitored, |start_ms| troubles_apart_from_the_crash(cluster, start_ms)).await;
+        let outage = Outage::begin(&monitored, |start_ms| generate_troubles(cluster, start_ms)).await;
         outage.last_for(OUTAGE_MS).await;
         outage.end().await;
         // At most 60 slots are made up for, and the nodes need a moment to return.
@@ -84,10 +81,26 @@ fn generated_troubles_of_scraped_targets_page_once_while_a_shard_has_no_majority
 fn generated_alerts_that_have_fallen_back_do_not_change_when_the_spooled_scrapes_are_lost() {
     scenario::run(async |cluster| {
         let monitored = Monitored::start::<5>(cluster, 5).await;
-        let outage = Outage::begin(&monitored, |start_ms| troubles_apart_from_the_crash(cluster, start_ms)).await;
+        let outage = Outage::begin(&monitored, |start_ms| generate_troubles(cluster, start_ms)).await;
         outage.last_for(OUTAGE_MS).await;
         outage.lose_spools();
         outage.end().await;
+    });
+}
+
+/// Only `worker` of the last target is in the shard that fails, so its next owner can write all that it scrapes.
+#[test]
+fn a_series_that_vanishes_with_its_owner_and_its_shard_pages() {
+    scenario::run(async |cluster| {
+        let monitored = Monitored::start::<5>(cluster, 5).await;
+        // A node that has just started also spools because the others do.
+        Monitored::beat(monitored.nodes[0], 10).await;
+        let outage = Outage::begin(&monitored, |start_ms| [(5, (2, Vec::from_iter(Some(start_ms - 1000..i64::MAX))))].into()).await;
+        outage.last_for(DELAY_MS_MAX).await;
+        for sent in monitored.sent() {
+            let vanished: Vec<_> = sent.iter().filter(|((alert, _), _)| alert == "Vanished").collect();
+            assert!(matches!(vanished[..], [((_, target), times)] if target == "5" && matches!(times[..], [(_, true)])), "{sent:?}");
+        }
     });
 }
 

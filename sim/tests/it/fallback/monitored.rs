@@ -104,18 +104,12 @@ fn scrape(troubles: &Troubles, target: usize, now_ms: i64) -> Result<Body, Fetch
 
 /// Gives each target troubles that begin before, in or after an outage from `start_ms`.
 pub(super) fn generate_troubles(cluster: &Cluster, start_ms: i64) -> Troubles {
-    generate_troubles_outside(cluster, start_ms, &(0..0))
-}
-
-/// As [`generate_troubles`], but none begins within `avoided`.
-pub(super) fn generate_troubles_outside(cluster: &Cluster, start_ms: i64, avoided: &Range<i64>) -> Troubles {
     let mut random = cluster.random("troubles");
     let mut troubles = Troubles::new();
     for target in 0..TARGETS {
         let mut time_ms = start_ms - 20_000;
         let mut next = |pause_s: std::ops::RangeInclusive<u64>| {
             let from_ms = time_ms + random.within(pause_s).cast_signed() * 1000;
-            let from_ms = if avoided.contains(&from_ms) { avoided.end } else { from_ms };
             time_ms = from_ms + random.within(60..=150).cast_signed() * 1000;
             from_ms..time_ms
         };

@@ -74,7 +74,7 @@ pub(crate) struct RecentRequest {
 /// The encoded series of a node, in base64.
 type RecentReply = Result<String, LeftOut>;
 
-/// Copies batches that are about to be spooled, if rules could read them.
+/// Copies batches that are about to be spooled, or whose target lacks stale markers, if rules could read them.
 pub(super) async fn keep(node: &Arc<ScraperHandle>, id: &str, batches: &[Waiting<Write>]) {
     if let Some(workspace) = node.metadata.view().workspace(id) {
         let batches = unwritten(&workspace, batches.iter());

@@ -15,7 +15,7 @@ use model::time::millis;
 use model::{Labels, Matcher, Timestamp};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 /// The most markers in one write.
@@ -30,10 +30,22 @@ pub(crate) struct FirstSlot {
 
 /// Lets the takeovers of each workspace read one at a time.
 #[derive(Debug, Default)]
-pub(super) struct Turns(Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>);
+pub(super) struct Turns(Mutex<BTreeMap<String, Weak<Turn>>>);
+
+#[derive(Debug, Default)]
+struct Turn {
+    lock: tokio::sync::Mutex<()>,
+    /// Whether the last attempt has failed.
+    is_blocked: AtomicBool,
+}
 
 impl Turns {
-    fn of(&self, workspace: &str) -> Arc<tokio::sync::Mutex<()>> {
+    /// Whether the takeovers of a workspace wait for a shard.
+    pub(super) fn is_blocked(&self, workspace: &str) -> bool {
+        self.0.lock().get(workspace).and_then(Weak::upgrade).is_some_and(|turn| turn.is_blocked.load(Ordering::Relaxed))
+    }
+
+    fn of(&self, workspace: &str) -> Arc<Turn> {
         let mut turns = self.0.lock();
         turns.get(workspace).and_then(Weak::upgrade).unwrap_or_else(|| {
             let turn = Arc::default();
@@ -70,8 +82,13 @@ pub(super) fn start(node: &Arc<ScraperHandle>, workspace: &str, write: &Write) {
         written_ms: write.slot_ms,
     };
     node.local.tasks().spawn("stale markers of a target", async move {
-        let _turn = turn.lock().await;
-        while isolated("stale markers of a target", Box::pin(takeover.attempt())).await == Some(false) && status.strong_count() > 0 {
+        let _turn = turn.lock.lock().await;
+        loop {
+            let has_failed = isolated("stale markers of a target", Box::pin(takeover.attempt())).await == Some(false);
+            turn.is_blocked.store(has_failed, Ordering::Relaxed);
+            if !has_failed || status.strong_count() == 0 {
+                break;
+            }
             tokio::time::sleep(RETRY_PAUSE_MAX).await;
         }
         status.upgrade().inspect(|status| status.has_taken_over.store(true, Ordering::Relaxed));

@@ -194,5 +194,9 @@ async fn write(node: &Arc<ScraperHandle>, id: &str, batches: &[Waiting<Write>]) 
     if failure.and_then(retry_pause).is_none() && write.status.written_ms.fetch_max(batches.last()?.value.slot_ms, Ordering::Relaxed) == 0 {
         takeover::start(node, id, write);
     }
+    // Its scrapes may all be stored, while a series that it has lost is in a shard that is down. Alerts end that series by these copies.
+    if !write.status.has_taken_over.load(Ordering::Relaxed) && node.queue.takeovers.is_blocked(id) {
+        Box::pin(recent::keep(node, id, batches)).await;
+    }
     failure
 }

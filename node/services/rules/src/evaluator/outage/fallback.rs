@@ -164,6 +164,8 @@ impl FallbackReader<'_> {
                 };
                 // Once a copy is silent, backlogs arrive, and only its group waits for them.
                 let is_doubtful = self.copy.is_some_and(|copy| copy.has_lost(scope.key()) || copy.is_silent() && origin == Origin::Stored);
+                let (labels, end_ms) = (&found.labels, self.times.end_ms);
+                tracing::trace!(%labels, end_ms, newest = ?SampleTime::all_of(found).max(), silent_since_ms, is_missing, is_doubtful, "an input");
                 scopes.add(scope, is_missing || is_doubtful);
             }
             // A series that has begun in the outage leaves no trace when its samples are lost.
