@@ -172,10 +172,13 @@ impl Writer<'_> {
             self.ha_reached_ms = self.ha_reached_ms.max(Some(t.min(state.time_ms)));
         }
         let offer = SeriesOffer { head, slot, sid: series.sid, placement: series.placement, owner, newest, sample };
-        // A shard of the Operator keeps a series until it ends it, or its next sample is overdue. The elected replicas of the others go first.
-        let grace_ms = if sender.role == HaRole::Elected { sender.times.timeout_ms } else { 2 * sender.times.timeout_ms };
+        // A shard of the Operator keeps a series until it ends it, or its next sample is overdue. The elected replicas of the other shards
+        // then have as long again before their standbys may take it.
         let has_ended = newest.is_some_and(|(_, content)| content.is_some_and(Content::is_stale));
-        let is_claimed = |claim: OperatorClaim| !has_ended && newest_ms > Some(t.saturating_sub(claim.interval_ms() + grace_ms));
+        let waits = if sender.role == HaRole::Elected { 1 } else { 2 };
+        let is_claimed = |claim: OperatorClaim| {
+            !has_ended && newest_ms > Some(t.saturating_sub(waits * (claim.interval_ms() + sender.times.timeout_ms)))
+        };
         let labels = || Some(self.shard.labels_of_series(series));
         if rival_claim.is_some_and(is_claimed) || (owner != SeriesOwner::Sender && self.repeats(state, t, newest_ms, labels)) {
             return Ok(self.count_deduplicated(true, sample.content));
