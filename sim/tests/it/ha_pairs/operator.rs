@@ -141,19 +141,11 @@ impl Installation {
             };
             is_shared && senders().any(|one| one.shard > 0 && has_changed(one))
         };
-        // A storage shard that has only slow series learns of a failover with their next scrapes, and can have stored one copy by then.
-        let may_follow = |round: i64| {
-            let has_failed = |one: &Replica| !one.down.is_empty() && (one.down.start..one.down.start + 2 * period).contains(&round);
-            period > FAILOVER_ROUNDS && senders().any(has_failed)
-        };
         let counts = (0..ROUNDS).filter(|round| round % period == 0).map(|round| (round, rounds.iter().filter(|r| **r == round).count()));
-        let is_right = |round, count: usize| match count {
-            0 => may_lack(round),
-            _ => count <= 1 + usize::from(may_pass(round)) + usize::from(may_follow(round)),
-        };
+        let is_right = |round, count| count == 1 || (count == 0 && may_lack(round)) || (count == 2 && may_pass(round));
         let mut wrong: Vec<_> = counts.clone().filter(|(round, count)| !is_right(*round, *count)).collect();
         // It passes once for each such event, and does not alternate.
-        let doubled: Vec<_> = counts.filter(|(_, count)| *count >= 2).collect();
+        let doubled: Vec<_> = counts.filter(|(_, count)| *count == 2).collect();
         wrong.extend(doubled.windows(2).filter(|pair| pair[1].0 == pair[0].0 + 1).map(|pair| pair[1]));
         wrong
     }
