@@ -1,9 +1,10 @@
 //! A cluster supports many workspaces, and deleted ones leave nothing behind. `bench/years.py` measures the latter over two years.
 
 use crate::hibernate::wait_hibernating;
-use crate::support::{TIMEOUT, call, create_workspace, data, numbered, status, value, wait_level, write};
+use crate::support::{NO_USAGE_TRACKING, TIMEOUT, call, create_workspace, data, numbered, status, value, wait_level, write};
 use futures::future::join_all;
 use sim::scenario::{self, Node};
+use std::time::Duration;
 
 /// More than 64, so that some groups have the slower timers.
 const WORKSPACES: u32 = 80;
@@ -63,5 +64,24 @@ fn a_deleted_workspace_leaves_the_metrics_and_the_meta_state() {
         let mut types: Vec<&str> = text.lines().filter(|line| line.starts_with("# TYPE")).collect();
         types.sort_unstable();
         assert!(types.windows(2).all(|pair| pair[0] != pair[1]), "a metric occurs twice: {text}");
+    });
+}
+
+#[test]
+fn a_new_workspace_is_soon_known_on_the_nodes_outside_the_meta_group() {
+    scenario::run(async |cluster| {
+        let [first, ..] = cluster.start::<3>(&[NO_USAGE_TRACKING, "--cluster.initial-shards=1"]).await;
+        for _ in 0..6 {
+            cluster.add(first, &[]).await;
+        }
+        // Every node asks each of the others in this time.
+        let end_ms = cluster.now_ms() + 20_000;
+        while cluster.now_ms() < end_ms {
+            let workspace = create_workspace(first).await;
+            cluster.sleep(Duration::from_millis(1500)).await;
+            let knows = |node: &Node<'_>| node.inspect(|node| node.cluster().meta().workspace(&workspace).is_some()).unwrap();
+            let unaware: Vec<String> = cluster.nodes().into_iter().filter(|node| !knows(node)).map(Node::name).collect();
+            assert!(unaware.is_empty(), "{unaware:?}");
+        }
     });
 }

@@ -109,8 +109,10 @@ fn refuse_old_image(node: &ClusterHandle, heard: u64) {
     }
 }
 
-/// Fetches the meta state until dropped, from one other node after another. A member of the meta group hears of it there and asks
-/// rarely; but one that was removed is told by nobody, and goes on to know the leader it had.
+/// Fetches the meta state until dropped.
+///
+/// A node outside the meta group asks its members, because any other node may know as little as it does. Every node also asks all others in
+/// turn, but rarely: a member that was removed is told by nobody, and the members that a node knows may all have been replaced.
 pub fn meta(node: Arc<ClusterHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let mut rounds = base::ticks::interval(FETCH);
@@ -124,7 +126,9 @@ pub fn meta(node: Arc<ClusterHandle>) -> BoxFuture<'static, ()> {
             let mut addresses = if known.is_empty() { node.addresses() } else { known.into_iter().collect() };
             let first = round / MEMBER_ROUNDS % addresses.len().max(1);
             addresses.rotate_left(first);
-            for address in addresses {
+            let member = if round % MEMBER_ROUNDS == 0 { None } else { member_address(&node, round) };
+            addresses.retain(|address| Some(address) != member.as_ref());
+            for address in member.into_iter().chain(addresses) {
                 // One that has just started, too, may know nothing yet.
                 if fetch(&node, &address, &mut is_told).await.is_some() && node.meta().get().cluster_id.is_some() {
                     break;
@@ -132,6 +136,13 @@ pub fn meta(node: Arc<ClusterHandle>) -> BoxFuture<'static, ()> {
             }
         }
     })
+}
+
+/// Returns a member of the meta group that answers. It differs between rounds and between nodes.
+fn member_address(node: &ClusterHandle, round: usize) -> Option<String> {
+    let (meta, health) = (node.meta().get(), node.health());
+    let members: Vec<StoreId> = meta.record(ShardId::META)?.voting_stores().filter(|store| health.may_read_from(*store)).collect();
+    node.others().remove(&members[(round + node.store_id().0 as usize).checked_rem(members.len())?])
 }
 
 /// Asks one node; a state that this binary cannot read is told once.
