@@ -190,16 +190,17 @@ pub fn checkpoint(local: &Arc<LocalShard>) -> BoxFuture<'_, ()> {
 /// Checkpoints the replicas of a node that stops, one on each core and the longest log first. Once that has taken five seconds, short
 /// logs are left for the next start to replay.
 pub fn checkpoint_at_stop(node: &StorageHandle) -> BoxFuture<'_, ()> {
-    Box::pin(async move {
-        let (began, mut shards) = (Instant::now(), node.shards().all());
-        shards.sort_by_cached_key(|local| Reverse(local.shard.log_bytes_since_checkpoint()));
-        let write = |local: Arc<LocalShard>| async move {
-            if began.elapsed() < STOP_BUDGET || local.shard.log_bytes_since_checkpoint() >= QUIET_LOG_BYTES {
-                checkpoint(&local).await;
-            }
-        };
-        stream::iter(shards).for_each_concurrent(if model::threads::are_inline() { 1 } else { compute::cores() }, write).await;
-    })
+    let replicas = node.shards().all().into_iter().map(|local| (local.shard.log_bytes_since_checkpoint(), local)).collect();
+    let writers = if model::threads::are_inline() { 1 } else { compute::cores() };
+    Box::pin(write_at_stop(replicas, writers, |local| async move { checkpoint(&local).await }))
+}
+
+/// Each replica comes with the bytes of its log.
+async fn write_at_stop<T, F: Future<Output = ()>>(mut replicas: Vec<(u64, T)>, writers: usize, write: impl Fn(T) -> F) {
+    let began = Instant::now();
+    replicas.sort_by_key(|(log_bytes, _)| Reverse(*log_bytes));
+    let due = replicas.into_iter().take_while(|(log_bytes, _)| began.elapsed() < STOP_BUDGET || *log_bytes >= QUIET_LOG_BYTES);
+    stream::iter(due).for_each_concurrent(writers, |(_, replica)| write(replica)).await;
 }
 
 /// Checkpoints the meta group's replica and purges its log behind that.
@@ -290,6 +291,8 @@ fn cpu_time() -> Duration {
 mod tests {
     use super::*;
     use model::ReplicaId;
+    use std::cell::RefCell;
+    use std::collections::BTreeSet;
     use tsdb::config::ShardConfig;
     use tsdb::db::{Db, DbOptions, ShardIdentity};
     use tsdb::store::faults::FaultPlan;
@@ -304,6 +307,39 @@ mod tests {
         assert!(is_free(&shard, &workspace, &seal));
         seal.lock_workspace(workspace.clone());
         assert!(!is_free(&shard, &workspace, &seal));
+    }
+
+    /// Stops with replicas that are given as the bytes of their logs and the milliseconds of their checkpoints. Returns the time that
+    /// takes, and the indexes of the written ones.
+    #[tokio::main(flavor = "current_thread", start_paused = true)]
+    async fn stop(replicas: &[(u64, u64)], writers: usize) -> (Duration, BTreeSet<usize>) {
+        let (began, written) = (Instant::now(), &RefCell::new(BTreeSet::new()));
+        let write = |at: usize| async move {
+            tokio::time::sleep(Duration::from_millis(replicas[at].1)).await;
+            written.borrow_mut().insert(at);
+        };
+        write_at_stop(replicas.iter().enumerate().map(|(at, (log_bytes, _))| (*log_bytes, at)).collect(), writers, write).await;
+        (began.elapsed(), written.take())
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn c2_a_stop_uses_all_cores_and_skips_no_more_than_with_one(
+            replicas in proptest::collection::vec((0..2 * QUIET_LOG_BYTES, 1..4000u64), 0..60),
+            writers in 2..16usize,
+        ) {
+            let ((_, by_one), (time, written)) = (stop(&replicas, 1), stop(&replicas, writers));
+            assert!(written.is_superset(&by_one));
+            assert!((0..replicas.len()).all(|at| replicas[at].0 < QUIET_LOG_BYTES || written.contains(&at)), "a long log is left");
+            let work = Duration::from_millis(written.iter().map(|at| replicas[*at].1).sum());
+            assert!(time <= work / writers as u32 + Duration::from_secs(4), "{time:?} for {work:?}");
+        }
+    }
+
+    #[test]
+    fn c2_checkpoints_of_45_s_take_half_of_that_on_two_cores_and_short_logs_add_nothing() {
+        let (time, written) = stop(&[vec![(1, 50); 1000], vec![(1 << 30, 3750); 12]].concat(), 2);
+        assert_eq!((time, written), (Duration::from_millis(22_500), (1000..1012).collect()));
     }
 
     #[test]
