@@ -164,7 +164,7 @@ impl WatchedGroup {
         let mut lacking: Vec<&WorkspaceRecord> = meta.workspaces.values().filter(has_rules).collect();
         lacking.retain(|workspace| node.copies.get(&workspace.id).is_none());
         let Some(first) = lacking.first() else { return Vec::new() };
-        if handover::has_copy(node, &others, &first.id).await {
+        if handover::has_copy(node, &others, &first.id, ROUND).await {
             return Vec::new();
         }
         let mut made = Vec::new();

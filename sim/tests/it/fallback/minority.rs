@@ -2,7 +2,9 @@
 
 use super::monitored::{DELAY_MS_MAX, INTERVAL_MS, Monitored, Notifications, OUTAGE_MS, TARGETS, TROUBLES, Troubles};
 use super::monitored::{fatal_pair, generate_troubles};
-use crate::support::{call, drain, status, value, wait_placement};
+use crate::support::{TIMEOUT, call, drain, status, value, wait_placement};
+use alerting::alertmanager::definition::wrap;
+use model::StoreId;
 use model::time::{duration, format_time};
 use serde_json::json;
 use sim::scenario::{self, Cluster, Node};
@@ -217,6 +219,26 @@ fn generated_troubles_page_once_while_the_disks_have_no_reserve_left() {
         Monitored::beat(nodes[0], 52).await;
         check(&monitored, &(start_ms..start_ms + OUTAGE_MS), 1);
         assert_eq!(monitored.senders_alone.lock().len(), 1, "one of the nodes acts");
+    });
+}
+
+#[test]
+fn a_survivor_that_stalls_while_a_leader_is_elected_causes_no_second_page() {
+    scenario::run(async |cluster| {
+        let (monitored, [survivor, first, second]) = start_three(cluster).await;
+        let config = "route: {receiver: team, group_by: [alertname, instance], group_wait: 30s}
+receivers: [{name: team, webhook_configs: [url: 'http://receiver.invalid/']}]";
+        call(survivor, "POST", "/mimir/api/v1/alerts", &wrap(config, &[])).await.assert_status(201);
+        // The group fires the alert, but only the survivor gets to send it.
+        let start_ms = plan(&monitored, |start_ms| down([0], &(start_ms - 35_000..i64::MAX))).await;
+        [first, second].iter().for_each(|node| node.kill());
+        sleep_until(cluster, start_ms + 90_000).await;
+        [first, second].iter().for_each(|node| node.start());
+        let hears = |node: Node<'_>| node.inspect(|node| node.cluster().health().is_reachable(StoreId(survivor.id()))) == Some(true);
+        cluster.eventually("the survivor is heard", TIMEOUT, async || (hears(first) && hears(second)).then_some(())).await;
+        survivor.interrupt(Duration::from_millis(4500)).await;
+        Monitored::beat(first, 8).await;
+        assert_eq!(pages(&monitored.sent()[0], "Down", 0), [true]);
     });
 }
 

@@ -24,7 +24,8 @@ use tokio::time::{Instant, timeout};
 const STALL: Duration = Duration::from_secs(30);
 /// How long a leader waits for a copy that it knows of.
 const WAIT_MAX: Duration = Duration::from_secs(15);
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a leader waits to hear whether there is one. A node that is silent for longer counts as unreachable.
+const ASK_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a silent copy is kept. No rule waits longer for a backlog.
 const SILENT_MAX: Duration = Duration::from_secs(660);
 
@@ -118,8 +119,8 @@ pub(crate) async fn serve(node: &RulesHandle, leader: &Leader, handover: Handove
 }
 
 /// Whether one of `stores` has a copy of a workspace.
-pub(super) async fn has_copy(node: &Arc<RulesHandle>, stores: &[StoreId], workspace: &str) -> bool {
-    let answers = join_all(stores.iter().map(|store| has_copy_on(node, *store, workspace, ASK_TIMEOUT))).await;
+pub(super) async fn has_copy(node: &Arc<RulesHandle>, stores: &[StoreId], workspace: &str, timeout: Duration) -> bool {
+    let answers = join_all(stores.iter().map(|store| has_copy_on(node, *store, workspace, timeout))).await;
     answers.contains(&Ok(true))
 }
 
@@ -136,7 +137,7 @@ pub(crate) async fn await_copy(node: &Arc<RulesHandle>, leader: &Leader, pending
     let _asking = asking.lock().await;
     if !is_settled(&at.borrow()) {
         leader.confirm().await?;
-        if has_copy(node, &reachable_holders(node, leader.group()), leader.workspace()).await {
+        if has_copy(node, &reachable_holders(node, leader.group()), leader.workspace(), ASK_TIMEOUT).await {
             let _ = timeout(WAIT_MAX, at.subscribe().wait_for(is_settled)).await;
         }
         at.send_replace(Some(Instant::now()));
