@@ -24,6 +24,9 @@ use tonic::transport::Server;
 use tower::Service;
 
 const STOP_PATIENCE: Duration = Duration::from_secs(2);
+/// The calls that a peer may give up before this node has read them. More end the connection, with all its other calls. A short stall of
+/// this node can leave several for each workspace.
+const ABANDONED_CALLS_MAX: usize = 16_384;
 
 /// A bound RPC socket.
 pub(super) struct RpcServer<L: Listen> {
@@ -101,6 +104,7 @@ fn node_rpc<T: NodeRpc>(service: T) -> NodeRpcServer<T> {
 fn builder() -> Server {
     Server::builder()
         .tcp_nodelay(true)
+        .http2_max_pending_accept_reset_streams(Some(ABANDONED_CALLS_MAX))
         .http2_keepalive_interval(Some(Duration::from_secs(5)))
         .http2_keepalive_timeout(Some(Duration::from_secs(3)))
         .initial_stream_window_size(4 << 20)
@@ -134,5 +138,49 @@ where
         let is_raft =
             request.uri().path().strip_prefix('/').and_then(|path| path.strip_prefix(R::NAME)).is_some_and(|rest| rest.starts_with('/'));
         if is_raft { Either::Left(self.raft.call(request)) } else { Either::Right(self.node.call(request)) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::{StreamExt, stream};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    const HEADERS: u8 = 1;
+    const RST_STREAM: u8 = 3;
+    const SETTINGS: u8 = 4;
+    const PING: u8 = 6;
+    const GOAWAY: u8 = 7;
+
+    fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+        [&[0, 0, payload.len() as u8, kind, flags][..], &stream.to_be_bytes(), payload].concat()
+    }
+
+    /// Returns whether a connection still works after the server has found so many calls that were begun and cancelled.
+    async fn outlasts(abandoned: usize) -> bool {
+        let mut sent = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(SETTINGS, 0, 0, &[])].concat();
+        for stream in (1..).step_by(2).take(abandoned) {
+            // `POST http://a/` in HPACK, with the flag END_HEADERS, and the error CANCEL.
+            sent.extend([frame(HEADERS, 4, stream, b"\x83\x86\x84\x01\x01a"), frame(RST_STREAM, 0, stream, &[0, 0, 0, 8])].concat());
+        }
+        sent.extend(frame(PING, 0, 0, &[0; 8]));
+        let (mut client, server) = tokio::io::duplex(sent.len());
+        client.write_all(&sent).await.unwrap();
+        let service = tower::service_fn(|_: Request<Body>| std::future::pending::<Result<Response<Body>, Infallible>>());
+        tokio::spawn(builder().serve_with_incoming(service, stream::iter([Ok::<_, Infallible>(server)]).chain(stream::pending())));
+        loop {
+            let mut header = [0; 9];
+            client.read_exact(&mut header).await.unwrap();
+            if [PING, GOAWAY].contains(&header[3]) {
+                return header[3] == PING;
+            }
+            client.read_exact(&mut vec![0; header[2].into()]).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn calls_that_a_peer_gave_up_during_a_stall_do_not_end_its_connection() {
+        assert_eq!([outlasts(10_000).await, outlasts(ABANDONED_CALLS_MAX + 1).await], [true, false]);
     }
 }
