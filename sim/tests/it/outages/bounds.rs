@@ -77,12 +77,6 @@ impl<'a> Bounds<'a> {
         })
     }
 
-    /// Whether a sample is on its way at `time_ms`, which arrives within a second of being taken.
-    pub(super) fn precedes_sample(&self, time_ms: i64) -> bool {
-        let mut samples = self.inputs.iter().flat_map(|input| input.series.timestamps.iter().zip(&input.arrivals_ms));
-        samples.any(|(taken_ms, arrival_ms)| (*taken_ms..*arrival_ms).contains(&time_ms) && arrival_ms - taken_ms <= 1000)
-    }
-
     /// Whether an input has taken its last sample before `time_ms`. The cluster cannot tell that from samples that an outage has cost.
     pub(super) fn has_ended(&self, time_ms: i64) -> bool {
         self.inputs.iter().any(|input| input.series.timestamps.last().is_some_and(|last_ms| *last_ms < time_ms))

@@ -1,6 +1,5 @@
 //! Compares the notifications and the recorded values of a cluster with the references.
 
-use super::DEFAULT_INTERVAL_MS;
 use super::bounds::{Bounds, GRACE_MS};
 use super::reference::{Incidents, Namespaces, Reference, Server};
 use super::sources::{Input, NEVER, labels};
@@ -90,11 +89,6 @@ impl Run {
         self.outages.iter().any(|outage| (outage.start - 10_000..outage.end - REPLAYED_MS).contains(&time_ms))
     }
 
-    /// Without an offset, a slot precedes the samples that are on their way.
-    fn has_offset(&self, name: &str) -> bool {
-        self.rules["main"].iter().flat_map(|group| &group.rules).any(|rule| rule.name == name)
-    }
-
     fn faults_of_alert(&self, alert: &Labels, references: &References<'_>) -> Option<String> {
         let bounds = Bounds::of(alert, &self.rules, &self.inputs, &self.outages);
         let own = self.incidents.of(alert);
@@ -107,10 +101,7 @@ impl Run {
         for incident in ideal {
             let seen = incident.start..incident.end.saturating_add(bounds.lag_ms());
             let paged_ms = plain.iter().map(|plain| plain.start).find(|start_ms| seen.contains(start_ms));
-            // No server can page at a slot for a sample that its sender has yet to send.
-            let is_next = paged_ms == Some(incident.start + DEFAULT_INTERVAL_MS) && bounds.precedes_sample(incident.start);
-            let is_early = is_next && !self.has_offset(alert.get("alertname").unwrap());
-            let due_ms = if is_complete && !is_early { Some(incident.start) } else { paged_ms };
+            let due_ms = if is_complete { Some(incident.start) } else { paged_ms };
             let deadline_ms = due_ms.map_or(NEVER, |due_ms| bounds.deadline_ms(due_ms));
             // An incident that is shorter than a steady lag may not be paged.
             let may_be_lost = incident.end - incident.start < bounds.lag_ms() / 2
@@ -161,7 +152,8 @@ impl Run {
     fn faults_of_series(&self, series: &Labels, references: &References<'_>) -> Option<String> {
         let bounds = Bounds::of(series, &self.rules, &self.inputs, &self.outages);
         let is_complete = bounds.is_complete(self.times.end);
-        let has_offset = self.has_offset(series.metric_name());
+        // Without an offset, a slot precedes the samples that are on their way.
+        let has_offset = self.rules["main"].iter().flat_map(|group| &group.rules).any(|rule| rule.name == series.metric_name());
         let own = self.recorded.iter().find(|own| own.labels == *series);
         let settled = self.times.start + 30_000..self.times.end - 45_000;
         let slots = references.ideal.recorded[series].timestamps.iter().filter(|time_ms| settled.contains(time_ms));
