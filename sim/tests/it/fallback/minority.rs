@@ -266,6 +266,28 @@ fn the_pending_time_and_the_firing_alerts_outlast_both_transitions() {
 }
 
 #[test]
+fn the_only_sample_of_a_target_from_before_the_outage_resolves_nothing_after_it() {
+    scenario::run(async |cluster| {
+        let (monitored, [survivor, first, second]) = start_three(cluster).await;
+        monitored.add_slow_target().await;
+        while !call(survivor, "GET", "/api/v1/query?query=up", "").await.text.contains("slow") {
+            Monitored::beat(survivor, 1).await;
+        }
+        let start_ms = cluster.now_ms();
+        // The first scrape after the outage still fails, and the second succeeds.
+        *monitored.troubles.lock() = down([TARGETS], &(start_ms..start_ms + 270_000));
+        [first, second].iter().for_each(|node| node.kill());
+        sleep_until(cluster, start_ms + 185_000).await;
+        revive([first, second]).await;
+        for sent in monitored.sent() {
+            assert_eq!(pages(&sent, "Down", TARGETS), [true, false]);
+            let resolved_ms = sent[&key("Down", TARGETS)][1].0 - start_ms;
+            assert!((270_000..310_000).contains(&resolved_ms), "{resolved_ms}");
+        }
+    });
+}
+
+#[test]
 fn silences_and_inhibitions_apply_and_an_inhibitor_that_has_ended_mutes_nothing() {
     scenario::run(async |cluster| {
         let (monitored, [survivor, first, second]) = start_three(cluster).await;

@@ -119,11 +119,13 @@ impl RuleNeeds {
     /// Returns the end of an outage whose gap lies in a window of the slot, if the alerts that fired by then must not be resolved.
     ///
     /// A restarted Prometheus cannot resolve them either, until they have fired again or have expired in Alertmanager. After a
-    /// fallback, no slot of the outage resolves one.
+    /// fallback, no slot of the outage resolves one, and neither does a later slot that has only the samples from before it.
     pub(super) fn keeps_fired_by_ms(&self, scope: TargetScope, outages: &[Outage], slot: Cursor) -> Option<Timestamp> {
         let Cursor { slot_ms, interval_ms, .. } = slot;
         let outage = outages.iter().rfind(|outage| outage.start_ms < slot_ms && !outage.is_refusal()).filter(|_| self.is_alert)?;
-        if self.has_fallen_back && slot_ms <= outage.end_ms {
+        let is_outdated = |(need, coverage): (&Need, &Coverage)| coverage.is_outdated(*outage, need.window(slot_ms).end_ms);
+        let lacks_samples = || slot_ms < outage.end_ms + SILENCE_MS_MAX && self.coverages(scope).any(is_outdated);
+        if self.has_fallen_back && (slot_ms <= outage.end_ms || lacks_samples()) {
             return Some(outage.end_ms);
         }
         let kept_ms = outage.end_ms.saturating_add(self.for_ms).min(outage.end_ms.max(outage.start_ms + EXPIRY_MS));

@@ -70,6 +70,12 @@ impl Coverage {
         self.step_ms = self.step_ms.max(other.step_ms);
     }
 
+    /// Whether every sample up to `time_ms` is from before the last outage, although no gap shows that. A gap needs a known interval.
+    pub(super) fn is_outdated(&self, outage: Outage, time_ms: Timestamp) -> bool {
+        let is_silent = (Timestamp::MIN + 1..outage.start_ms + LATENCY_MS).contains(&self.before_ms) && time_ms < self.after_ms;
+        is_silent && self.overdue_ms.is_some() && self.gaps.is_empty()
+    }
+
     /// Returns the time around the end of the last outage in which no series has a sample, if the first scrape has ended it.
     pub(super) fn pause(&self, outage: Outage) -> Option<Range<Timestamp>> {
         (self.after_ms <= outage.end_ms + self.step_ms + LATENCY_MS).then_some(self.before_ms..self.after_ms)
