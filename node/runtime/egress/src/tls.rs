@@ -37,7 +37,12 @@ pub(crate) fn client(config: Option<&TlsConfig>) -> Result<ClientConfig, Connect
     let versions = [(TlsVersion::V1_2, &rustls::version::TLS12), (TlsVersion::V1_3, &rustls::version::TLS13)];
     let versions: Vec<_> = versions.into_iter().filter(|(version, _)| is_wanted(*version)).map(|(_, protocol)| protocol).collect();
     let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions).map_err(|_| BAD_SETTINGS)?;
-    let Some(config) = config else { return Ok(builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth()) };
+    let Some(config) = config else {
+        let mut plain = builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+        // The cache of sessions takes 14 KiB, and each workspace has clients of its own.
+        plain.resumption = rustls::client::Resumption::disabled();
+        return Ok(plain);
+    };
     let builder = if config.insecure_skip_verify {
         builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate(schemes)))
     } else if config.ca.is_empty() {

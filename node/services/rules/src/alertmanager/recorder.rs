@@ -16,7 +16,8 @@ const QUEUE_MAX: usize = 2048;
 /// Size of the error or the receiver's data in a result.
 pub(super) const RESULT_BYTES_MAX: usize = 1024;
 
-type Queued = (Attempt, oneshot::Sender<()>);
+/// A channel allocates room for 32 items at once, and each workspace has one.
+type Queued = (Box<Attempt>, oneshot::Sender<()>);
 
 /// The queue of a recorder. The recorder ends when all clones are dropped.
 #[derive(Clone, Debug)]
@@ -26,7 +27,7 @@ impl Recorder {
     /// Returns when the attempt is committed, or when this node no longer leads and has found no other leader.
     pub(super) async fn record(&self, attempt: Attempt) {
         let (done, committed) = oneshot::channel();
-        if self.0.send((attempt, done)).await.is_ok() {
+        if self.0.send((Box::new(attempt), done)).await.is_ok() {
             let _ = committed.await;
         }
     }
@@ -43,7 +44,8 @@ async fn run(node: Arc<RulesHandle>, leader: Arc<Leader>, mut queue: mpsc::Recei
     while queue.recv_many(&mut queued, QUEUE_MAX).await > 0 {
         for batch in batches(queued.drain(..), |(attempt, _)| attempt.group.bytes() + RESULT_BYTES_MAX) {
             // Dropping a sender wakes its delivery.
-            let (attempts, _waiting): (Vec<Attempt>, Vec<oneshot::Sender<()>>) = batch.into_iter().unzip();
+            let (attempts, _waiting): (Vec<Attempt>, Vec<oneshot::Sender<()>>) =
+                batch.into_iter().map(|(attempt, done)| (*attempt, done)).unzip();
             commit(&node, &leader, attempts).await;
         }
     }

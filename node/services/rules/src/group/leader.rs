@@ -104,7 +104,8 @@ pub fn start(node: &Arc<RulesHandle>, leader: &Arc<Leader>) {
 
 /// Runs `work` until the leadership ends.
 pub(crate) fn spawn(node: &RulesHandle, name: &'static str, leader: &Leader, work: impl Future<Output = ()> + Send + 'static) {
-    let ended = leader.ended().clone();
+    // Without a box, the task would have room for `work` three times.
+    let (ended, work) = (leader.ended().clone(), Box::pin(work));
     leader.spawn(node.local.tasks(), name, async move {
         ended.run_until_cancelled(work).await;
     });
