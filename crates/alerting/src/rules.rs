@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `group` | groups and rules, slots, identity across edits, dependencies |
 //! | `file`, `error` | reading and validating rule files |
-//! | `emit` | writing groups as YAML |
+//! | `emit`, `edit` | writing groups as YAML; changing one group in the text of a file |
 //! | `recording` | the samples of a recording rule |
 //! | `expand` | the labels and annotations of alerts |
 //! | `state` | the alerts of a rule, and changes to them |
@@ -14,6 +14,7 @@
 //! | `late` | what Alertmanager is told about alerts that fire late |
 //! | `transition` | the evaluation of an alerting rule; `ALERTS` and `ALERTS_FOR_STATE` |
 
+mod edit;
 mod emit;
 mod error;
 mod expand;
@@ -27,6 +28,7 @@ mod state;
 mod tests;
 mod transition;
 
+pub use edit::{EditableFile, WrittenGroup};
 pub use emit::{file_to_yaml, group_to_yaml, namespaces_to_yaml};
 pub use error::{Cause, EvalError, FileError, FileErrors, RulePosition};
 pub use file::{CheckExpr, RuleFile, parse_file, parse_group};

@@ -63,7 +63,7 @@ pub async fn answer(
         E::Rules => rules_api::rules(node, workspaces, granted, &params).await,
         E::Alerts => alerts_api::alerts(node, workspaces, granted).await,
         E::Alertmanagers => settings::alertmanagers(node, workspaces).await,
-        E::GetGroups => namespaces::get(node, id, granted, namespace, group).await,
+        E::GetGroups => namespaces::get(node, id, granted, namespace, group, params.get("verbatim") == "true").await,
         E::PutGroup => namespaces::put_group(node, id, granted, &namespace.unwrap_or_default(), body, precondition).await,
         E::PutNamespace => namespaces::put_file(node, id, granted, &namespace.unwrap_or_default(), body, precondition).await,
         E::DeleteGroups => namespaces::delete(node, id, &namespace.unwrap_or_default(), group, precondition).await,

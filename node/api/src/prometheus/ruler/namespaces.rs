@@ -8,7 +8,7 @@ use crate::access::{Granted, condition};
 use crate::amp::rules::{check, check_name};
 use crate::amp::sources::{self, Editor};
 use crate::http::error::{ApiError, ErrorType};
-use alerting::rules::{RuleFile, RuleGroup, file_to_yaml, group_to_yaml, namespaces_to_yaml, parse_group};
+use alerting::rules::{EditableFile, RuleFile, RuleGroup, WrittenGroup, group_to_yaml, namespaces_to_yaml, parse_group};
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -42,12 +42,15 @@ enum Origin<'a> {
 }
 
 /// Returns all groups, those of one namespace, or one group. The list of all groups leaves out invalid and denied namespaces.
+///
+/// With `is_verbatim`, a single group has the text that its author wrote.
 pub(super) async fn get(
     node: &ApiHandle,
     id: &str,
     granted: &Granted,
     namespace: Option<String>,
     group: Option<String>,
+    is_verbatim: bool,
 ) -> Result<Response, ApiError> {
     let (workspace, options) = (newest_workspace(node, id).await?, node.cluster().config().query.parser_options());
     let hidden = granted.hidden_namespaces(node, workspace.record.service.rules.keys().filter(|_| namespace.is_none()));
@@ -59,18 +62,15 @@ pub(super) async fn get(
     }
     let version = namespace.as_ref().and_then(|name| workspace.record.service.rules.get(name)).map(Definition::tag);
     let render = move || {
+        if let Some(name) = group {
+            let written = open(stored.first().map(|(_, stored)| stored), options)?.get(&name).ok_or_else(no_group)?;
+            let version = version_of(&written);
+            return Ok((if is_verbatim { written.text } else { group_to_yaml(&written.group) }, Some(version)));
+        }
         let mut namespaces: Vec<(&String, Vec<RuleGroup>)> = match &namespace {
             Some(name) => vec![(name, groups_of(stored.first().map(|(_, stored)| stored), options)?)],
             None => stored.iter().map(|(name, stored)| (name, groups_of(Some(stored), options).unwrap_or_default())).collect(),
         };
-        if let Some(name) = group {
-            return namespaces
-                .iter()
-                .flat_map(|(_, groups)| groups)
-                .find(|group| group.name == name)
-                .map(|group| (group_to_yaml(group), Some(version_of(group))))
-                .ok_or_else(no_group);
-        }
         namespaces.retain(|(_, groups)| !groups.is_empty());
         if namespaces.is_empty() && namespace.is_some() {
             return Err(not_found("no rule groups found"));
@@ -81,12 +81,12 @@ pub(super) async fn get(
 }
 
 /// The version of a group depends on that group alone, so edits of other groups of its namespace do not conflict with it.
-fn version_of(group: &RuleGroup) -> Version {
-    Version::of(group_to_yaml(group))
+fn version_of(written: &WrittenGroup) -> Version {
+    Version::of(&written.text)
 }
 
 /// Checks a precondition on the group `name`, which is `known` if it exists.
-pub(super) fn check_group(precondition: &Precondition, name: &str, known: Option<&RuleGroup>) -> Result<(), ApiError> {
+pub(super) fn check_group(precondition: &Precondition, name: &str, known: Option<&WrittenGroup>) -> Result<(), ApiError> {
     if precondition.holds(known.map(version_of)) {
         return Ok(());
     }
@@ -94,20 +94,20 @@ pub(super) fn check_group(precondition: &Precondition, name: &str, known: Option
 }
 
 /// Parses a group that is about to be stored. The inner error is the response to a caller who may not store it.
-pub(super) async fn admit_group(node: &ApiHandle, granted: &Granted, body: Bytes) -> Result<Result<RuleGroup, Response>, ApiError> {
+pub(super) async fn admit_group(node: &ApiHandle, granted: &Granted, body: Bytes) -> Result<Result<WrittenGroup, Response>, ApiError> {
     let options = node.cluster().config().query.parser_options();
-    let parsed = node.cluster().compute(move || parse_group(&body, &|text| check_expr(text, options))).await.map_err(unavailable)?;
-    let group = parsed.map_err(ApiError::bad_data)?;
+    let parse = move || parse_group(&body, &|text| check_expr(text, options)).map(|group| WrittenGroup::new(group, &body));
+    let written = node.cluster().compute(parse).await.map_err(unavailable)?.map_err(ApiError::bad_data)?;
     // The other groups of the namespace were admitted when they were stored.
-    if let Err(rejection) = sources::admit(node, granted, std::slice::from_ref(&group)).await {
+    if let Err(rejection) = sources::admit(node, granted, std::slice::from_ref(&written.group)).await {
         return rejection.into_result().map(Err).map_err(control_error);
     }
-    Ok(Ok(group))
+    Ok(Ok(written))
 }
 
-/// Returns the file with these groups in base64, or `None` if there is no group.
-pub(super) fn to_data(groups: &[RuleGroup]) -> Option<String> {
-    (!groups.is_empty()).then(|| STANDARD.encode(file_to_yaml(groups)))
+/// Returns a file in base64, or `None` if it has no group.
+pub(super) fn to_data(file: &EditableFile) -> Option<String> {
+    file.to_yaml().map(|text| STANDARD.encode(text))
 }
 
 /// Creates or replaces one group, and creates its namespace if necessary.
@@ -121,23 +121,19 @@ pub(super) async fn put_group(
 ) -> Result<Response, ApiError> {
     check_name(namespace).map_err(control_error)?;
     let options = node.cluster().config().query.parser_options();
-    let group = match admit_group(node, granted, body).await? {
-        Ok(group) => group,
+    let written = match admit_group(node, granted, body).await? {
+        Ok(written) => written,
         Err(denial) => return Ok(denial),
     };
-    let editor = Editor::new(granted, std::slice::from_ref(&group));
+    let editor = Editor::new(granted, std::slice::from_ref(&written.group));
     let put = move |stored: Stored| {
-        let mut groups = groups_of(stored.map_err(unavailable)?.as_ref(), options)?;
-        let known = groups.iter_mut().find(|known| known.name == group.name);
+        let (mut file, name) = (open(stored.map_err(unavailable)?.as_ref(), options)?, &written.group.name);
         // A repeated request finds its own result.
-        if !precondition.is_none() && known.as_deref().map(version_of) != Some(version_of(&group)) {
-            check_group(&precondition, &group.name, known.as_deref())?;
+        if !file.has(&written) {
+            check_group(&precondition, name, file.get(name).as_ref())?;
+            file.put(name, &written);
         }
-        match known {
-            Some(known) => known.clone_from(&group),
-            None => groups.push(group.clone()),
-        }
-        Ok(to_data(&groups))
+        Ok(to_data(&file))
     };
     edit(node, id, namespace, Origin::Groups(&editor), &Precondition::None, put).await
 }
@@ -169,10 +165,10 @@ pub(super) async fn delete(
         let Some(name) = &group else {
             return if matches!(stored, Ok(None)) { Err(not_found("group namespace does not exist")) } else { Ok(None) };
         };
-        let mut groups = groups_of(stored.map_err(unavailable)?.as_ref(), options)?;
-        let removed = groups.remove(groups.iter().position(|group| group.name == *name).ok_or_else(no_group)?);
-        check_group(&precondition, name, Some(&removed))?;
-        Ok(to_data(&groups))
+        let mut file = open(stored.map_err(unavailable)?.as_ref(), options)?;
+        check_group(&precondition, name, Some(&file.get(name).ok_or_else(no_group)?))?;
+        file.remove(name);
+        Ok(to_data(&file))
     };
     edit(node, id, namespace, Origin::Groups(&Editor::default()), &of_namespace, remove).await
 }
@@ -236,7 +232,13 @@ pub(super) async fn pause(began: Instant, name: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-pub(super) fn groups_of(stored: Option<&Fetched>, options: Options) -> Result<Vec<RuleGroup>, ApiError> {
+/// Opens a namespace for edits. One that does not exist has no groups.
+pub(super) fn open(stored: Option<&Fetched>, options: Options) -> Result<EditableFile, ApiError> {
+    let bytes = stored.and_then(|stored| STANDARD.decode(&stored.data).ok()).unwrap_or_default();
+    Ok(EditableFile::new(&bytes, &groups_of(stored, options)?))
+}
+
+fn groups_of(stored: Option<&Fetched>, options: Options) -> Result<Vec<RuleGroup>, ApiError> {
     let Some(stored) = stored else { return Ok(Vec::new()) };
     let invalid = |error| ApiError::bad_data(format_args!("the stored namespace is not valid; replace or delete it as a whole: {error}"));
     definition::parse(&stored.data, options).map(|file| file.groups).map_err(invalid)

@@ -1,6 +1,6 @@
 //! `POST /config/v1/rules/{namespace}/{group}/move`: replaces a group with one of another name or namespace, in one step.
 
-use super::namespaces::{admit_group, check_group, groups_of, no_group, pause, to_data};
+use super::namespaces::{admit_group, check_group, no_group, open, pause, to_data};
 use super::{accepted, change, control_error, newest_workspace, unavailable};
 use crate::ApiHandle;
 use crate::access::subject::Subject;
@@ -9,7 +9,7 @@ use crate::amp::rules::{check_name, check_together};
 use crate::amp::sources::{self, Editor};
 use crate::http::error::ApiError;
 use crate::routes::{Endpoint, RulerEndpoint};
-use alerting::rules::{RuleGroup, group_to_yaml};
+use alerting::rules::{EditableFile, WrittenGroup};
 use auth::Action;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -34,8 +34,8 @@ pub(super) struct Move {
     pub(super) precondition: Precondition,
 }
 
-/// The groups of the source and the target, by namespace.
-type Namespaces = BTreeMap<String, Vec<RuleGroup>>;
+/// The source and the target, by name.
+type Namespaces = BTreeMap<String, EditableFile>;
 
 impl Move {
     /// A move between namespaces needs the permissions to delete the group from one and to put it into the other.
@@ -54,21 +54,25 @@ impl Move {
     }
 
     /// Makes the move. Returns `false` if an earlier request has made it.
-    fn apply(&self, namespaces: &mut Namespaces, group: &RuleGroup) -> Result<bool, ApiError> {
-        let find = |namespace: &str, name: &str| namespaces.get(namespace)?.iter().enumerate().find(|(_, known)| known.name == name);
-        let (old, namesake) = (find(&self.source, &self.name), find(&self.target, &group.name));
-        let stays = self.source == self.target && self.name == group.name;
-        if (old.is_none() || stays) && namesake.is_some_and(|(_, known)| group_to_yaml(known) == group_to_yaml(group)) {
+    fn apply(&self, namespaces: &mut Namespaces, written: &WrittenGroup) -> Result<bool, ApiError> {
+        let (name, is_rename) = (&written.group.name, self.source == self.target);
+        let (old, target) = (namespaces.get(&self.source).and_then(|file| file.get(&self.name)), namespaces.get(&self.target));
+        let stays = is_rename && self.name == *name;
+        if (old.is_none() || stays) && target.is_some_and(|file| file.has(written)) {
             return Ok(false);
         }
-        check_group(&self.precondition, &self.name, old.map(|(_, known)| known))?;
-        let (index, _) = old.ok_or_else(no_group)?;
-        if namesake.is_some() && !stays {
-            return Err(ApiError::bad_data(format_args!("the namespace {:?} already has a group {:?}", self.target, group.name)));
+        check_group(&self.precondition, &self.name, old.as_ref())?;
+        old.ok_or_else(no_group)?;
+        if target.and_then(|file| file.get(name)).is_some() && !stays {
+            return Err(ApiError::bad_data(format_args!("the namespace {:?} already has a group {name:?}", self.target)));
         }
-        namespaces.entry(self.source.clone()).or_default().remove(index);
-        let groups = namespaces.entry(self.target.clone()).or_default();
-        groups.insert(if self.source == self.target { index } else { groups.len() }, group.clone());
+        for (namespace, file) in namespaces {
+            if *namespace == self.target {
+                file.put(if is_rename { &self.name } else { name }, written);
+            } else {
+                file.remove(&self.name);
+            }
+        }
         Ok(true)
     }
 }
@@ -85,7 +89,7 @@ pub(super) async fn answer(node: &ApiHandle, id: &str, granted: &Granted, asked:
         Ok(group) => Arc::new(group),
         Err(denial) => return Ok(denial),
     };
-    let editor = Editor::new(granted, std::slice::from_ref(&*group));
+    let editor = Editor::new(granted, std::slice::from_ref(&group.group));
     let (asked, began) = (Arc::new(asked), Instant::now());
     loop {
         if let Some(notes) = attempt(node, id, &editor, Arc::clone(&asked), Arc::clone(&group)).await? {
@@ -97,7 +101,13 @@ pub(super) async fn answer(node: &ApiHandle, id: &str, granted: &Granted, asked:
 }
 
 /// Returns `None` if a concurrent edit has won.
-async fn attempt(node: &ApiHandle, id: &str, editor: &Editor, asked: Arc<Move>, group: Arc<RuleGroup>) -> Result<Option<Notes>, ApiError> {
+async fn attempt(
+    node: &ApiHandle,
+    id: &str,
+    editor: &Editor,
+    asked: Arc<Move>,
+    group: Arc<WrittenGroup>,
+) -> Result<Option<Notes>, ApiError> {
     let (workspace, options) = (newest_workspace(node, id).await?, node.cluster().config().query.parser_options());
     let (definitions, mut stored) = (&workspace.record.service.rules, Vec::new());
     for name in BTreeSet::from([asked.source.clone(), asked.target.clone()]) {
@@ -108,11 +118,11 @@ async fn attempt(node: &ApiHandle, id: &str, editor: &Editor, asked: Arc<Move>, 
     let edit = move || -> Result<_, ApiError> {
         let mut namespaces = Namespaces::new();
         for (name, fetched) in stored {
-            namespaces.insert(name, groups_of(fetched.as_ref(), options)?);
+            namespaces.insert(name, open(fetched.as_ref(), options)?);
         }
         let is_due = asked.apply(&mut namespaces, &group)?;
-        let read: Vec<_> = namespaces.iter().map(|(name, groups)| (name.clone(), sources::of(groups))).collect();
-        Ok(is_due.then(|| (namespaces.into_iter().map(|(name, groups)| (name, to_data(&groups))).collect::<BTreeMap<_, _>>(), read)))
+        let read: Vec<_> = namespaces.iter().map(|(name, file)| (name.clone(), sources::of(&file.groups()))).collect();
+        Ok(is_due.then(|| (namespaces.into_iter().map(|(name, file)| (name, to_data(&file))).collect::<BTreeMap<_, _>>(), read)))
     };
     let Some((files, read)) = node.cluster().compute(edit).await.map_err(unavailable)?? else { return Ok(Some(Notes::default())) };
     let mut notes = Notes { warnings: check_together(node, id, &files).await.map_err(control_error)?, is_reverted: false };
