@@ -153,6 +153,6 @@ impl Silences for Alertmanagers {
         id: String,
         silence: Silence,
     ) -> BoxFuture<'a, Result<Result<String, SilenceError>, CallError>> {
-        Box::pin(client::put_silence(&self.0, workspace, None, id, silence, None))
+        Box::pin(client::put_silence(&self.0, workspace, None, id, silence, None, None))
     }
 }

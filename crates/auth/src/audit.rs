@@ -190,7 +190,8 @@ fn bounded(text: &str) -> String {
 }
 
 /// The kinds of records. Each has its own bound.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Class {
     /// An allowed request that can change something.
     Change,
@@ -250,6 +251,14 @@ impl Record {
             action if action.is_read() => Class::Read,
             _ => Class::Change,
         }
+    }
+
+    /// The workspace that the request concerned.
+    #[must_use]
+    pub fn workspace(&self) -> Option<&str> {
+        let resource = self.resource.as_ref().and_then(|arn| arn.resource.split_once('/'));
+        let of_resource = resource.filter(|(kind, _)| ["workspace", "rulegroupsnamespace"].contains(kind));
+        self.details.target.get("workspace").map(String::as_str).or_else(|| of_resource?.1.split('/').next())
     }
 
     /// The user or role whose share of the log the record counts against, or `None` for an anonymous request. All sessions of a role

@@ -36,6 +36,7 @@ pub(crate) mod first_write;
 pub mod freshness;
 pub mod gate;
 pub mod grants;
+pub(crate) mod idempotency;
 pub mod issuers;
 mod journal;
 mod namesakes;

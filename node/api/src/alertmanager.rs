@@ -70,7 +70,7 @@ async fn serve(
         E::ListGroups => alerts::groups(node, workspace, &params).await,
         E::PostAlerts => alerts::post(node, workspace, granted.writes.clone(), body).await,
         E::ListSilences => silences::list(node, workspace, &params).await,
-        E::PostSilence => silences::post(node, workspace, body, etag::precondition(&head.headers)).await,
+        E::PostSilence => silences::post(node, workspace, body, &head.headers).await,
         E::GetSilence => silences::get(node, workspace, id).await,
         E::DeleteSilence => silences::delete(node, workspace, id).await,
         E::History => history::history(node, workspace, &params).await,

@@ -183,6 +183,9 @@ pub enum Command {
         /// The silence to edit must have one of these [versions](Silence::version). Written from feature level 9 on.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         expected: Option<Vec<u64>>,
+        /// Who edits the silence; empty without access control. Written from feature level 13 on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        editor: Option<String>,
     },
     /// Ends the silence with this ID.
     ExpireSilence(String),
@@ -264,8 +267,8 @@ impl State {
     pub fn apply(&mut self, now_ms: Timestamp, command: Command) -> Outcome {
         match command {
             Command::PutAlerts(alerts) => return Outcome::Dropped(self.put_alerts(now_ms, alerts)),
-            Command::PutSilence { new_id, id, silence, expected } => {
-                return Outcome::Silence(self.put_silence(now_ms, new_id, id, silence, expected));
+            Command::PutSilence { new_id, id, silence, expected, editor } => {
+                return Outcome::Silence(self.put_silence(now_ms, new_id, id, silence, expected, editor));
             }
             Command::ExpireSilence(id) => return Outcome::Silence(self.expire_silence(now_ms, &id).map(|()| id)),
             Command::Begin(begins) => return Outcome::Begun(begins.into_iter().map(|begin| self.begin(now_ms, begin)).collect()),

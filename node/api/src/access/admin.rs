@@ -1,13 +1,13 @@
 //! Users, groups, roles, policies, keys and tokens over HTTP: `POST /access/{command}` with the fields of a
 //! [`Command`] as JSON, `GET /access` for everything but secrets. A secret is shown once, in the answer to the command that made it.
 
-use super::{Granted, condition, namesakes};
+use super::{Granted, condition, idempotency, namesakes};
 use crate::ApiHandle;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::{etag, respond};
 use auth::Secret;
-use auth::directory::{Command, Fact, Outcome};
+use auth::directory::{Command, Entity, Fact, Outcome};
 use auth::id::{Id, IdKind};
 use auth::policy::{PolicyDocument, PolicyKind};
 use auth::token::ApiToken;
@@ -85,7 +85,7 @@ pub async fn change(node: &ApiHandle, kind: &str, granted: &Granted, request: Re
         if bytes.is_empty() { Map::new() } else { crate::http::user_json::parse(&bytes).map_err(ApiError::bad_data)? };
     let unavailable = |reason: String| ApiError::new(ErrorType::Unavailable, reason);
     let now_ms = node.cluster().time().now().map_err(|e| unavailable(e.to_string()))?;
-    let Made { command, shown } = made(node, kind, fields, now_ms)?;
+    let Made { command, shown } = made(node, kind, fields, now_ms, idempotency::entropy(&head.headers))?;
     check_effect(&command)?;
     let precondition = etag::precondition(&head.headers);
     let expectation = if precondition.is_none() { None } else { condition::expect(node, granted, precondition, part_of(&command)?) };
@@ -166,12 +166,18 @@ fn policy_of(command: &Command) -> Option<PolicyDocument> {
 fn refused(fact: &Fact) -> ApiError {
     let kind = match fact {
         Fact::NotFound { .. } => ErrorType::NotFound,
+        Fact::Exists { entity: entity @ (Entity::Token | Entity::AccessKey), name } => {
+            let remedy = "its secret cannot be shown again, so delete it and create another";
+            return ApiError::bad_data(format_args!("an earlier request has created the {entity} {name}; {remedy}"));
+        }
         _ => ErrorType::BadData,
     };
     ApiError::new(kind, fact.to_string())
 }
 
-fn made(node: &ApiHandle, kind: &str, mut fields: Map<String, Value>, now_ms: i64) -> Result<Made, ApiError> {
+/// `entropy` becomes the ID of a key or token.
+fn made(node: &ApiHandle, kind: &str, mut fields: Map<String, Value>, now_ms: i64, entropy: [u8; 16]) -> Result<Made, ApiError> {
+    let credential_id = |kind| Id::new(kind, std::array::from_fn(|index| entropy[index]));
     let plain = |command| Made { command, shown: Value::Null };
     // A spelling with underscores must not reach the raw command, whose IDs and secrets the caller would choose.
     Ok(match kind.replace('_', "-").as_str() {
@@ -182,14 +188,14 @@ fn made(node: &ApiHandle, kind: &str, mut fields: Map<String, Value>, now_ms: i6
         }
         "create-access-key" => {
             let NewKey { user } = read(fields)?;
-            let (id, secret) = (new_id(IdKind::AccessKey), STANDARD.encode(rand::rng().random::<[u8; SECRET_BYTES]>()));
+            let (id, secret) = (credential_id(IdKind::AccessKey), STANDARD.encode(rand::rng().random::<[u8; SECRET_BYTES]>()));
             let shown = json!({"accessKeyId": id.as_str(), "secretAccessKey": secret});
             let sealed = secrets::seal(node.storage().keys(), &id, &Secret::from(secret.as_str()));
             Made { command: Command::CreateAccessKey { user, id, sealed, now_ms }, shown }
         }
         "create-token" => {
             let NewToken { user, description, policy, expires_s } = read(fields)?;
-            let token = ApiToken::new(new_id(IdKind::Token), rand::rng().random());
+            let token = ApiToken::new(credential_id(IdKind::Token), rand::rng().random());
             let shown = json!({"id": token.id.as_str(), "token": String::from_utf8_lossy(token.expose().expose())});
             let (id, hash) = (token.id.clone(), token.hash());
             let expires_ms = expires_s.map(|seconds| now_ms + i64::from(seconds) * 1000);
@@ -214,7 +220,7 @@ fn made(node: &ApiHandle, kind: &str, mut fields: Map<String, Value>, now_ms: i6
 }
 
 fn read<T: DeserializeOwned>(fields: Map<String, Value>) -> Result<T, ApiError> {
-    serde_json::from_value(Value::Object(fields)).map_err(ApiError::bad_data)
+    crate::http::user_json::read(Value::Object(fields)).map_err(ApiError::bad_data)
 }
 
 fn new_id(kind: IdKind) -> Id {

@@ -25,13 +25,16 @@ const LIMIT_DEFAULT: usize = 100;
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(5);
 const OUTCOME_POLL: Duration = Duration::from_millis(250);
 
-/// Records by `start`, `end`, `principal`, `action`, `decision` (`allowed`, `denied`): the newest `limit`, or the first ones behind the number
-/// `after`. With `format=jsonl` all of them, one a line.
+/// Records by `start`, `end`, `principal`, `action`, `decision` (`allowed`, `denied`), `kind` and `workspace`: the newest `limit`, or the
+/// first ones behind the number `after`. With `format=jsonl` all of them, one a line.
 ///
 /// # Errors
 /// 400 for a parameter that is none; 503 if the meta group cannot be asked.
 pub async fn records(node: &Arc<ApiHandle>, params: &Params) -> Result<Response, ApiError> {
     let filter = filter(params)?;
+    if (!filter.classes.is_empty() || filter.workspace.is_some()) && node.cluster().meta().get().level < meta::LEVEL_CONSOLE {
+        return Err(ApiError::bad_data("the audit log can be filtered by kind and workspace once all nodes are upgraded"));
+    }
     match params.get("format") {
         "" | "json" => {
             let records: Vec<Value> = page(node, filter).await?.iter().map(|entry| shown(node, entry)).collect();
@@ -123,8 +126,10 @@ fn filter(params: &Params) -> Result<Filter, ApiError> {
         after => Some(after.parse().map_err(|_| ApiError::invalid_parameter("after", "not a record's number"))?),
     };
     let limit = params.limit("limit")?.unwrap_or(LIMIT_DEFAULT).min(PAGE_MAX);
+    let class = |name| serde_json::from_value(json!(name)).map_err(|error| ApiError::invalid_parameter("kind", error));
+    let (classes, workspace) = (params.all("kind").map(class).collect::<Result<_, _>>()?, text("workspace"));
     let (start_ms, end_ms) = (time("start")?, time("end")?);
-    Ok(Filter { start_ms, end_ms, principal: text("principal"), action: text("action"), is_allowed, after, limit })
+    Ok(Filter { start_ms, end_ms, principal: text("principal"), action: text("action"), is_allowed, classes, workspace, after, limit })
 }
 
 #[cfg(test)]
@@ -138,18 +143,21 @@ mod tests {
     #[test]
     fn parameters_are_read_strictly() {
         assert_eq!(read(""), Ok(Filter { limit: LIMIT_DEFAULT, ..Filter::default() }));
-        let whole = read("start=1&end=2.5&principal=p&action=aps:CreateWorkspace&decision=denied&after=7&limit=5000");
+        let whole =
+            read("start=1&end=2.5&principal=p&action=aps:CreateWorkspace&decision=denied&kind=change&workspace=w&after=7&limit=5000");
         let expected = Filter {
             start_ms: Some(1000),
             end_ms: Some(2500),
             principal: Some("p".to_owned()),
             action: Some("aps:CreateWorkspace".to_owned()),
             is_allowed: Some(false),
+            classes: vec![Class::Change],
+            workspace: Some("w".to_owned()),
             after: Some(7),
             limit: PAGE_MAX,
         };
         assert_eq!(whole, Ok(expected));
-        for query in ["start=x", "decision=maybe", "after=-1", "limit=-1", "limit=x"] {
+        for query in ["start=x", "decision=maybe", "kind=write", "after=-1", "limit=-1", "limit=x"] {
             assert!(read(query).is_err(), "{query}");
         }
     }

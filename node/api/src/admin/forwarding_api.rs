@@ -3,8 +3,10 @@
 use super::rule_lists::{replace, success};
 use crate::ApiHandle;
 use crate::access::addresses::{self, Servers};
+use crate::access::condition;
 use crate::access::{Granted, Refusal};
 use crate::http::error::{ApiError, ErrorType};
+use crate::http::etag;
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::params::Params;
 use crate::prometheus::ruler::unavailable;
@@ -17,6 +19,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use cluster::meta_client::newest;
 use forward::status::gather;
+use meta::conditional::Part;
 use meta::forwarding::{Command, DOCUMENT_ID, Origin};
 use meta::otlp::Delta;
 use meta::service::ServiceCommand;
@@ -83,7 +86,9 @@ pub(crate) async fn answer(
     if let Some(signature) = signature {
         command = signature.sign(command);
     }
-    let changed = replace(node, &id, None, command, now()?).await?;
+    let is_conditional = endpoint == E::PutDestinations && meta.level >= meta::LEVEL_CONSOLE;
+    let expectation = condition::expect(node, granted, etag::precondition(&head.headers), Part::Forwarding(id.clone()));
+    let changed = replace(node, &id, expectation.filter(|_| is_conditional), command, now()?).await?;
     Ok(success(json!({"destinations": Vec::from_iter(changed.service.forwarding.destinations.keys())}), warnings))
 }
 

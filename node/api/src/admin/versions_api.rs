@@ -6,10 +6,13 @@ use super::undo_api::{hidden_warning, newest_workspace};
 use crate::ApiHandle;
 use crate::access::{Granted, change};
 use crate::http::error::{ApiError, ErrorType};
+use crate::http::etag;
+use crate::http::params::Params;
 use crate::prometheus::admin_api::api_error;
 use crate::prometheus::ruler::unavailable;
 use crate::routes::{AlertmanagerEndpoint, Endpoint, ForwardingEndpoint, IngestRulesEndpoint, RulerEndpoint};
 use alerting::alertmanager::definition::{self, Definition};
+use alerting::rules::{EditableFile, parse_file};
 use api_types::undo::{Version, VersionDetails};
 use auth::Action;
 use axum::body::Body;
@@ -20,6 +23,8 @@ use base::client::escape;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cluster::contents;
+use cluster::meta_client::newest;
+use meta::conditional::Part;
 use meta::content::Content;
 use meta::forwarding::DOCUMENT_ID;
 use meta::removal::RemovalCommand;
@@ -28,8 +33,9 @@ use meta::versions::{ConfigDocument, ConfigVersion};
 use model::labels::quote;
 use model::time::format_time;
 use scrape_config::config::remote_write::parse_tenant;
-use serde_json::json;
+use serde_json::{Value, json};
 use similar::TextDiff;
+use std::cell::LazyCell;
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 use storage::removals;
@@ -37,21 +43,51 @@ use storage::removals;
 /// After this time, the rest of a diff is no longer minimal.
 const DIFF_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Lists the versions that the caller may read, newest first.
-pub(crate) async fn list(node: &ApiHandle, id: &str, granted: &Granted) -> Result<Response, ApiError> {
+/// Lists the versions that the caller may read, newest first. With `deleted_groups=true`, it also lists the rule groups that only they have.
+pub(crate) async fn list(node: &ApiHandle, id: &str, granted: &Granted, params: &Params) -> Result<Response, ApiError> {
     let workspace = newest_workspace(node, id).await?;
     let all = &workspace.service.versions.list;
-    let visible: Vec<_> = all.iter().rev().filter(|version| may_read(node, granted, id, version)).map(shown).collect();
-    Ok(success(json!({"versions": visible}), hidden_warning(all.len() - visible.len())))
+    let visible: Vec<_> = all.iter().rev().filter(|version| may_read(node, granted, id, version)).collect();
+    let mut data = json!({"versions": Vec::from_iter(visible.iter().copied().map(shown))});
+    if params.get("deleted_groups") == "true" {
+        data["deletedGroups"] = json!(deleted_groups(node, &workspace, &visible).await?);
+    }
+    Ok(success(data, hidden_warning(all.len() - visible.len())))
+}
+
+/// Returns the groups that their namespaces no longer have, each as in the first of `versions` that has it.
+async fn deleted_groups(node: &ApiHandle, workspace: &WorkspaceRecord, versions: &[&ConfigVersion]) -> Result<Vec<Value>, ApiError> {
+    let (mut known, mut deleted) = (HashMap::<&str, BTreeSet<String>>::new(), Vec::new());
+    for (version, namespace) in versions.iter().filter_map(|version| Some((version, version.document.namespace()?))) {
+        let current = version.document.content(&workspace.service).filter(|_| !known.contains_key(namespace));
+        let seen = known.entry(namespace).or_default();
+        if let Some(content) = current {
+            let (bytes, document) = (read(node, workspace, &version.document, &content).await?, version.document.clone());
+            *seen = node.cluster().compute(move || names(&document, &bytes)).await.map_err(unavailable)?;
+        }
+        let (bytes, skipped) = (read(node, workspace, &version.document, &version.content).await?, seen.clone());
+        let find = move || {
+            let groups = parse_file(&bytes, &|_| Ok(())).unwrap_or_default().groups;
+            let file = LazyCell::new(|| EditableFile::new(&bytes, &groups));
+            Vec::from_iter(groups.iter().filter(|group| !skipped.contains(&group.name)).filter_map(|group| file.get(&group.name)))
+        };
+        for written in node.cluster().compute(find).await.map_err(unavailable)? {
+            deleted.push(json!({"name": written.group.name, "text": written.text, "version": shown(version)}));
+            seen.insert(written.group.name);
+        }
+    }
+    Ok(deleted)
 }
 
 /// Shows one version, and compares it with the current configuration.
 pub(crate) async fn show(node: &ApiHandle, id: &str, number: &str, granted: &Granted) -> Result<Response, ApiError> {
-    let workspace = newest_workspace(node, id).await?;
-    let version = find(&workspace, number, |version| may_read(node, granted, id, version))?.clone();
-    let earlier = read(node, &workspace, &version.document, &version.content).await?;
+    let meta = newest(node.cluster()).await.map_err(unavailable)?;
+    let workspace = meta.workspaces.get(id).ok_or_else(|| ApiError::new(ErrorType::NotFound, format!("there is no workspace {id}")))?;
+    let version = find(workspace, number, |version| may_read(node, granted, id, version))?.clone();
+    let current_etag = meta.version_of(&part_of(id, &version.document)).map(etag::tag);
+    let earlier = read(node, workspace, &version.document, &version.content).await?;
     let current = match version.document.content(&workspace.service) {
-        Some(content) => Some(read(node, &workspace, &version.document, &content).await?),
+        Some(content) => Some(read(node, workspace, &version.document, &content).await?),
         None => None,
     };
     let compare = move || {
@@ -61,7 +97,7 @@ pub(crate) async fn show(node: &ApiHandle, id: &str, number: &str, granted: &Gra
         let diff = diff.unified_diff().header("current", &format!("version {}", version.id)).to_string();
         let kept = current.map(|bytes| names(&version.document, &bytes)).unwrap_or_default();
         let removed = names(&version.document, &earlier).difference(&kept).cloned().collect();
-        VersionDetails { version: shown(&version), text, diff, removed }
+        VersionDetails { version: shown(&version), text, diff, removed, current_etag }
     };
     Ok(success(json!(node.cluster().compute(compare).await.map_err(unavailable)?), None))
 }
@@ -170,7 +206,7 @@ fn masked(document: &ConfigDocument, bytes: &[u8]) -> String {
 fn names(document: &ConfigDocument, bytes: &[u8]) -> BTreeSet<String> {
     let names: Option<BTreeSet<String>> = match document {
         ConfigDocument::Rules(_) => {
-            alerting::rules::parse_file(bytes, &|_| Ok(())).ok().map(|file| file.groups.into_iter().map(|group| group.name).collect())
+            parse_file(bytes, &|_| Ok(())).ok().map(|file| file.groups.into_iter().map(|group| group.name).collect())
         }
         ConfigDocument::Alertmanager => {
             Definition::parse(bytes).ok().map(|parsed| parsed.config.receivers.iter().map(|receiver| receiver.name.clone()).collect())
@@ -179,6 +215,15 @@ fn names(document: &ConfigDocument, bytes: &[u8]) -> BTreeSet<String> {
         ConfigDocument::Forwarding => parse_tenant(bytes).ok().map(|(all, _)| all.into_iter().map(|one| one.name).collect()),
     };
     names.unwrap_or_default()
+}
+
+fn part_of(id: &str, document: &ConfigDocument) -> Part {
+    match document {
+        ConfigDocument::Rules(name) => Part::Namespace(id.to_owned(), name.clone()),
+        ConfigDocument::Alertmanager => Part::Alertmanager(id.to_owned()),
+        ConfigDocument::IngestRules => Part::IngestRules(id.to_owned()),
+        ConfigDocument::Forwarding => Part::Forwarding(id.to_owned()),
+    }
 }
 
 fn kind_of(version: &ConfigVersion) -> &'static str {

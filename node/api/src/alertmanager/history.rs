@@ -58,11 +58,12 @@ pub(super) async fn history(node: &ApiHandle, workspace: &str, params: &Params) 
 
 /// `GET explain`.
 pub(super) async fn explain(node: &ApiHandle, workspace: &str, params: &Params) -> Result<Response, Error> {
-    let labels = labels(params)?;
-    if labels.is_empty() || labels_bytes(&labels) > ALERT_BYTES_MAX {
+    let (labels, filter) = (labels(params)?, input::matchers(params, "filter")?);
+    if (labels.is_empty() && filter.is_empty()) || labels_bytes(&labels) > ALERT_BYTES_MAX {
         return Err(Error::bad_request(format_args!("labels must have at least one name=value and at most {ALERT_BYTES_MAX} bytes")));
     }
-    answer(node, workspace, Query::Explain(labels.into())).await
+    let is_search = !filter.is_empty() && node.cluster().meta().get().level >= meta::LEVEL_CONSOLE;
+    answer(node, workspace, if is_search { Query::ExplainMatching(labels.into(), filter) } else { Query::Explain(labels.into()) }).await
 }
 
 /// Reads the parameter `labels`. Labels with empty values are left out.

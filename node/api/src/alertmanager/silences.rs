@@ -3,6 +3,7 @@
 use super::error::Error;
 use super::input;
 use crate::ApiHandle;
+use crate::access::{change, idempotency};
 use crate::http::params::Params;
 use crate::http::{etag, respond, user_json};
 use crate::prometheus::listing::{self, ChargedBody};
@@ -10,6 +11,7 @@ use alerting::alertmanager::matchers::{MatcherSpec, compile};
 use alerting::alertmanager::silence::{Silence, SilenceError, SilenceState};
 use alerting::alertmanager::view::Page;
 use axum::body::Body;
+use axum::http::HeaderMap;
 use axum::response::Response;
 use bytes::Bytes;
 use meta::precondition::{Precondition, Version};
@@ -47,7 +49,7 @@ struct PostableMatcher {
 }
 
 /// `POST silences`.
-pub(super) async fn post(node: &ApiHandle, workspace: &str, body: Bytes, precondition: Precondition) -> Result<Response, Error> {
+pub(super) async fn post(node: &ApiHandle, workspace: &str, body: Bytes, headers: &HeaderMap) -> Result<Response, Error> {
     if body.len() > BODY_BYTES_MAX {
         return Err(SilenceError::TooLarge { bytes: body.len() }.into());
     }
@@ -71,18 +73,20 @@ pub(super) async fn post(node: &ApiHandle, workspace: &str, body: Bytes, precond
         annotations: posted.annotations.unwrap_or_default(),
     };
     let id = posted.id.filter(|id| !id.is_empty());
-    let expected: Option<Vec<u64>> = match precondition {
+    let expected: Option<Vec<u64>> = match etag::precondition(headers) {
         Precondition::OneOf(versions) => Some(versions.iter().map(|version| version.0).collect()),
         other => (!other.holds(id.as_ref().map(|_| Version(0)))).then(Vec::new),
     };
-    let new_id = expected.as_ref().map_or_else(Uuid::new_v4, |versions| request_id(&json!([id, versions, silence])));
-    let id = client::put_silence(node.rules(), workspace, id, new_id.to_string(), silence, expected).await??;
+    // The leader recognizes a client's repetition by this ID.
+    let request = match &expected {
+        Some(versions) => xxhash_rust::xxh3::xxh3_128(json!([id, versions, silence]).to_string().as_bytes()).to_be_bytes(),
+        None => idempotency::entropy(headers),
+    };
+    let new_id = uuid::Builder::from_random_bytes(request).into_uuid().to_string();
+    let names_editor = id.is_some() && node.cluster().meta().get().level >= meta::LEVEL_CONSOLE;
+    let editor = names_editor.then(|| change::author().unwrap_or_default().rsplit([':', '/']).next().unwrap_or_default().to_owned());
+    let id = client::put_silence(node.rules(), workspace, id, new_id, silence, expected, editor).await??;
     Ok(respond::json(json!({ "silenceID": id }).to_string().into_bytes()))
-}
-
-/// Derives the ID of a conditional edit from its content, so that the leader recognizes a client's repetition.
-fn request_id(edit: &Value) -> Uuid {
-    uuid::Builder::from_random_bytes(xxhash_rust::xxh3::xxh3_128(edit.to_string().as_bytes()).to_be_bytes()).into_uuid()
 }
 
 async fn read(node: &ApiHandle, workspace: &str, query: Query) -> Result<(Page<(String, Silence)>, Timestamp), Error> {

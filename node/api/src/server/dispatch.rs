@@ -132,7 +132,7 @@ async fn undo(
     match endpoint {
         UndoEndpoint::ListRemovals => undo_api::list(node, id, granted).await,
         UndoEndpoint::UndoRemoval | UndoEndpoint::PurgeRemoval => undo_api::decide(node, endpoint, id, uri.path()).await,
-        UndoEndpoint::ListVersions => versions_api::list(node, id, granted).await,
+        UndoEndpoint::ListVersions => versions_api::list(node, id, granted, &Params::new(uri.query().unwrap_or(""), None)?).await,
         UndoEndpoint::GetVersion => versions_api::show(node, id, part("version"), granted).await,
         UndoEndpoint::PurgeVersion => versions_api::purge(node, path, uri.path(), granted).await,
     }

@@ -26,5 +26,6 @@ pub(super) async fn answer(node: &ApiHandle, request: Request<Body>) -> Result<R
 
 fn describe(rule: &Rule) -> Value {
     let kind = if rule.kind == RuleKind::Alerting { "alerting" } else { "recording" };
-    json!({"type": kind, "name": rule.name, "query": rule.expr, "duration": rule.for_ms as f64 / 1000.0})
+    let labels = rule.labels();
+    json!({"type": kind, "name": rule.name, "query": rule.expr, "duration": rule.for_ms as f64 / 1000.0, "labels": labels})
 }

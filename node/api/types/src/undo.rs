@@ -60,4 +60,7 @@ pub struct VersionDetails {
     pub diff: String,
     /// Its groups, receivers or destinations that the current configuration lacks.
     pub removed: Vec<String>,
+    /// The entity tag of the configuration that `diff` starts from, for the `If-Match` of a revert. `None` if there is no such document.
+    #[serde(default, rename = "currentEtag")]
+    pub current_etag: Option<String>,
 }

@@ -10,7 +10,7 @@ mod records;
 
 use crate::MetaState;
 use auth::Action;
-use auth::audit::Record;
+use auth::audit::{Class, Record};
 use model::Timestamp;
 use records::Records;
 use serde::{Deserialize, Serialize};
@@ -78,12 +78,18 @@ pub struct Filter {
     pub start_ms: Option<Timestamp>,
     /// Not younger than this.
     pub end_ms: Option<Timestamp>,
-    /// Of this principal, by its whole ARN.
+    /// Of this principal: its ARN, the resource of that such as `user/ada`, or the subject of its web identity.
     pub principal: Option<String>,
     /// Of this action.
     pub action: Option<String>,
     /// Allowed, or denied.
     pub is_allowed: Option<bool>,
+    /// Of one of these kinds, if there are any. Written from [`LEVEL_CONSOLE`](crate::LEVEL_CONSOLE) on, as is `workspace`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub classes: Vec<Class>,
+    /// Concerning the workspace with this ID.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workspace: Option<String>,
     /// Behind this number, the first ones; without it the newest ones.
     pub after: Option<u64>,
     /// How many, at most [`PAGE_MAX`].
@@ -92,16 +98,22 @@ pub struct Filter {
 
 impl Filter {
     fn takes(&self, entry: &Entry) -> bool {
-        let Record { time, who, action, decision, .. } = &entry.record;
+        let record = &entry.record;
+        let is_principal = |wanted: &str| {
+            record.who.principal.as_ref().is_some_and(|arn| arn.resource == wanted || arn.to_string() == wanted)
+                || record.details.subject.as_deref() == Some(wanted)
+        };
         self.after.is_none_or(|after| entry.number > after)
-            && self.takes_request(*time, *action, decision.is_allowed)
-            && self.principal.as_deref().is_none_or(|wanted| who.principal.as_ref().is_some_and(|arn| arn.to_string() == wanted))
+            && self.takes_request(record.time, record.action, record.class())
+            && self.principal.as_deref().is_none_or(is_principal)
+            && self.workspace.as_deref().is_none_or(|wanted| record.workspace() == Some(wanted))
     }
 
-    fn takes_request(&self, time: Timestamp, action: Action, is_allowed: bool) -> bool {
+    fn takes_request(&self, time: Timestamp, action: Action, class: Class) -> bool {
         self.start_ms.is_none_or(|start_ms| time >= start_ms)
             && self.end_ms.is_none_or(|end_ms| time <= end_ms)
-            && self.is_allowed.is_none_or(|wanted| is_allowed == wanted)
+            && self.is_allowed.is_none_or(|wanted| (class != Class::Denial) == wanted)
+            && (self.classes.is_empty() || self.classes.contains(&class))
             && self.action.as_deref().is_none_or(|wanted| action.as_str().eq_ignore_ascii_case(wanted))
     }
 }
@@ -267,6 +279,33 @@ mod tests {
         assert_eq!((log.changes.len(), log.reads.len(), log.denials.len()), (1, 0, RECORDS_MAX));
         log.append(batch(1, 21, vec![record(3 + AGE_MAX_MS, Action::DeleteWorkspace, true)]));
         assert_eq!((log.changes.len(), log.denials.len()), (2, 0));
+    }
+
+    #[test]
+    fn records_are_found_by_kind_workspace_and_each_name_of_a_principal() {
+        let mut records = [(Action::PutRulerConfig, true), (Action::DescribeWorkspace, true), (Action::CreateWorkspace, false)]
+            .map(|(action, is_allowed)| record(1, action, is_allowed));
+        records[0].resource = serde_json::from_str(r#""arn:aws:aps:us-east-1:000000000000:rulegroupsnamespace/a/b""#).unwrap();
+        records[1].resource = serde_json::from_str(r#""arn:aws:aps:us-east-1:000000000000:workspace/b""#).unwrap();
+        records[2].details.add_target("workspace", "a");
+        records[2].details.set_web_identity("https://issuer", "repo:shop:main");
+        (0..).zip(&mut records).for_each(|(index, record)| record.request_id = RequestId([index; 16]));
+        let (mut queued, mut packed) = (AuditLog::default(), AuditLog::default());
+        queued.append(batch(1, 1, records.to_vec()));
+        packed.put(Put { store: 1, safe_ms: 0, retention_ms: 1, records: records.to_vec() }, &crate::testing::founded(&[""]));
+        let any = Filter { limit: 100, ..Filter::default() };
+        let of = |name: &str| Filter { principal: Some(name.to_owned()), ..any.clone() };
+        for (filter, found) in [
+            (Filter { classes: vec![Class::Change, Class::Denial], ..any.clone() }, vec![1, 3]),
+            (Filter { workspace: Some("a".to_owned()), ..any.clone() }, vec![1, 3]),
+            (Filter { workspace: Some("b".to_owned()), ..any.clone() }, vec![2]),
+            (of("root"), vec![1, 2]),
+            (of(&Home::default().root().to_string()), vec![1, 2]),
+            (of("repo:shop:main"), vec![3]),
+            (of("main"), vec![]),
+        ] {
+            assert_eq!((numbers(&queued, &filter), numbers(&packed, &filter)), (found.clone(), found), "{filter:?}");
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use crate::precondition::{Precondition, Version};
 use crate::service::Definition;
+use crate::versions::ConfigDocument;
 use crate::{MetaCommand, MetaState};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -28,6 +29,8 @@ pub enum Part {
     Policy(String),
     /// The trust policy of the role with this name.
     Trust(String),
+    /// The destinations that were set through the API. Written from [`LEVEL_CONSOLE`](crate::LEVEL_CONSOLE) on.
+    Forwarding(String),
 }
 
 impl Part {
@@ -41,6 +44,7 @@ impl Part {
             | Self::Configuration(id)
             | Self::Quotas(id)
             | Self::IngestRules(id)
+            | Self::Forwarding(id)
             | Self::RetentionRules(id) => Some(id),
             Self::Policy(_) | Self::Trust(_) => None,
         }
@@ -57,6 +61,7 @@ impl fmt::Display for Part {
             Self::Quotas(_) => f.write_str("the set of limits"),
             Self::IngestRules(_) => f.write_str("the list of ingest rules"),
             Self::RetentionRules(_) => f.write_str("the list of retention rules"),
+            Self::Forwarding(_) => f.write_str("the list of destinations"),
             Self::Policy(name) => write!(f, "the policy {name:?}"),
             Self::Trust(role) => write!(f, "the trust policy of the role {role:?}"),
         }
@@ -117,6 +122,12 @@ impl MetaState {
             Part::Quotas(_) => version_of_json(&workspace?.quotas),
             Part::IngestRules(_) => workspace?.service.ingest.version(),
             Part::RetentionRules(_) => crate::retention::version(&workspace?.service.retention_rules),
+            Part::Forwarding(_) => {
+                // Each replacement leaves a version with a new ID.
+                let service = &workspace?.service;
+                let replaced = service.versions.list.iter().rfind(|version| version.document == ConfigDocument::Forwarding);
+                version_of_json(&(service.forwarding.configuration.is_some(), replaced.map(|version| version.id)))
+            }
             Part::Policy(name) => Version::of(self.directory.policies.get(name)?.text()),
             Part::Trust(role) => Version::of(self.directory.roles.get(role)?.trust.text()),
         })

@@ -114,3 +114,7 @@ pub const LEVEL_DISK_PRESSURE: u32 = 13;
 /// No undo shortens a retention rule, a removal ends no other one's window, versions outlast bursts and know of deletions, and a deleted
 /// workspace is hidden first.
 pub const LEVEL_SAFE_UNDO: u32 = 13;
+
+/// The audit log is searched by kind and workspace, and alerts are explained by matchers. The edit of a silence names its author, and a
+/// change of the destinations can have a precondition.
+pub const LEVEL_CONSOLE: u32 = 13;

@@ -89,7 +89,10 @@ impl Quotas {
             let one = Map::from_iter([(name.clone(), value)]);
             match serde_json::from_value::<Self>(Value::Object(one.clone())) {
                 Ok(_) => known.extend(one),
-                Err(error) if Self::NAMES.contains(&name.as_str()) => problems.push(format!("{name}: {error}")),
+                Err(_) if Self::NAMES.contains(&name.as_str()) => {
+                    let number = if name.ends_with("_rate") { "a number" } else { "a whole number" };
+                    problems.push(format!("{name}: must be {number} from 0 to 1e19"));
+                }
                 Err(error) => problems.push(error.to_string()),
             }
         }

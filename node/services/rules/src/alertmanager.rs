@@ -96,6 +96,9 @@ pub enum Request {
         /// The silence to edit must have one of these versions.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         expected: Option<Vec<u64>>,
+        /// See [`Command::PutSilence`].
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        editor: Option<String>,
     },
     /// Ends the silence with this ID.
     ExpireSilence(String),
@@ -128,6 +131,8 @@ pub enum Query {
     History(EventFilter),
     /// The explanation of the alerts with these labels.
     Explain(LabelSet),
+    /// The same for the alerts that match, unless one has exactly the labels. Sent from feature level 13 on.
+    ExplainMatching(LabelSet, Vec<MatcherSpec>),
 }
 
 /// The alerts of a post that were not stored.

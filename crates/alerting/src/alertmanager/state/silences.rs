@@ -28,6 +28,7 @@ impl State {
         id: Option<String>,
         mut silence: Silence,
         expected: Option<Vec<u64>>,
+        editor: Option<String>,
     ) -> Result<String, SilenceError> {
         if let Some((_, stored)) = self.silence_requests.iter().find(|(request, _)| *request == new_id) {
             return Ok(stored.clone());
@@ -53,7 +54,13 @@ impl State {
                 new_id.clone()
             }
         };
-        let detail = format!("{} until {} by {}", format_list(&silence.matchers), format_time(silence.ends_at_ms), silence.created_by);
+        let credit = match editor.as_deref() {
+            None => String::new(),
+            Some("") => ", edited; created".to_owned(),
+            Some(editor) => format!(", edited by {editor}; created"),
+        };
+        let (matchers, end) = (format_list(&silence.matchers), format_time(silence.ends_at_ms));
+        let detail = format!("{matchers} until {end}{credit} by {}", silence.created_by);
         self.history.record(now_ms, Kind::SilenceSet, Subject::Silence(id.clone()), detail);
         self.silences.make_mut().insert(id.clone(), Silence { updated_at_ms: now_ms, ..silence }.into());
         self.silences_revision += 1;

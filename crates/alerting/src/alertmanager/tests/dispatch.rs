@@ -339,13 +339,14 @@ fn what_mutes_an_alert_is_honoured_and_explained() {
         new_id: "s".to_owned(),
         id: None,
         expected: None,
+        editor: None,
         silence: silence("n=quiet", START, START + 2 * MINUTE),
     });
     for text in ["n=quiet,g=1", "n=source,g=2,i=1", "n=source,g=2,i=2", "n=target,g=2", "n=late,to=night"] {
         world.fire(text);
     }
     world.run_until(40);
-    let explained = |world: &World, text: &str| world.view(|view| view.explain(&labels(text)));
+    let explained = |world: &World, text: &str| world.view(|view| view.explain(&labels(text), None));
     assert_eq!(explained(&world, "n=quiet")["alerts"][0]["silencedBy"][0]["id"], "s");
     assert_eq!(explained(&world, "n=target")["alerts"][0]["inhibitedBy"]["labels"]["n"], "source");
     let late = &explained(&world, "n=late")["alerts"][0]["routes"][0];
@@ -373,6 +374,25 @@ fn what_mutes_an_alert_is_honoured_and_explained() {
         assert_eq!(kinds(events), ["firing", cause, "notifying", "unmuted", "delivered"]);
         assert!(events[1]["detail"].as_str().unwrap().contains(detail), "{events}");
     }
+}
+
+#[test]
+fn an_explanation_keeps_the_last_delivery_among_any_number_of_failures() {
+    let mut world = World::new();
+    world.fire("n=a");
+    world.run_until(40);
+    world.hanging = vec!["webhook[0]"];
+    world.fire("n=b");
+    for minute in 2..120 {
+        world.run_until(60 * minute);
+        for held in std::mem::take(&mut world.held) {
+            world.finish(&held, AttemptResult::Failed("400".to_owned()));
+        }
+    }
+    let search = [model::Matcher::equal("n", "a")];
+    let explanation = world.view(|view| view.explain(&labels("n=other"), Some(&search)));
+    let found = kinds(&explanation["alerts"][0]["events"]);
+    assert_eq!((found.len(), found[0], found[100]), (101, "delivered", "failed"));
 }
 
 #[test]

@@ -9,7 +9,9 @@ use proptest::prelude::*;
 const END: i64 = START + 60 * MINUTE;
 
 fn put(state: &mut State, now_ms: i64, new_id: &str, id: Option<&str>, silence: Silence) -> Result<String, SilenceError> {
-    match state.apply(now_ms, Command::PutSilence { new_id: new_id.to_owned(), id: id.map(str::to_owned), silence, expected: None }) {
+    match state
+        .apply(now_ms, Command::PutSilence { new_id: new_id.to_owned(), id: id.map(str::to_owned), silence, expected: None, editor: None })
+    {
         Outcome::Silence(result) => result,
         other => panic!("{other:?}"),
     }

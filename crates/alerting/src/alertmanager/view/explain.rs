@@ -11,7 +11,7 @@ use crate::alertmanager::route;
 use model::time::{format_duration, format_time};
 use model::{Matcher, Timestamp};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Alerts that one request explains.
 const ALERTS_MAX: usize = 10;
@@ -22,10 +22,12 @@ const EVENTS_MAX: usize = 100;
 
 impl View<'_> {
     /// Explains the alert with exactly these labels if it is known, else the known alerts that have them, else an imagined alert.
+    ///
+    /// With a `search`, the known alerts are those that match it.
     #[must_use]
-    pub fn explain(&self, labels: &LabelSet) -> Value {
+    pub fn explain(&self, labels: &LabelSet, search: Option<&[Matcher]>) -> Value {
         let matchers: Vec<Matcher> = labels.iter().map(|(name, value)| Matcher::equal(name, value)).collect();
-        let (mut known, exact) = (self.known_alerts(&matchers), Fingerprint::of(labels));
+        let (mut known, exact) = (self.known_alerts(search.unwrap_or(&matchers)), Fingerprint::of(labels));
         let matched = if known.contains_key(&exact) { 1 } else { known.len() };
         if known.is_empty() || known.contains_key(&exact) {
             known = BTreeMap::from([(exact, labels)]);
@@ -102,7 +104,7 @@ impl View<'_> {
     }
 }
 
-/// Renders the newest events, oldest first.
+/// Renders the newest events, oldest first. The last attempt and the last delivery of each integration are listed even if they are older.
 fn newest(events: &[&Event]) -> Vec<answers::Event> {
     let mut bytes = 0;
     let fits = |event: &&&Event| {
@@ -111,5 +113,18 @@ fn newest(events: &[&Event]) -> Vec<answers::Event> {
         fits
     };
     let count = events.iter().rev().take(EVENTS_MAX).take_while(fits).count();
-    events[events.len() - count..].iter().map(|event| render(event)).collect()
+    let (mut outcomes, mut listed) = (BTreeSet::new(), Vec::new());
+    for (age, event) in events.iter().rev().enumerate() {
+        let is_outcome = match &event.subject {
+            Subject::Attempt { group, integration, .. } if outcomes.len() < LISTED_MAX => {
+                outcomes.insert((&group.receiver, integration, event.kind == Kind::Delivered))
+            }
+            _ => false,
+        };
+        if age < count || is_outcome {
+            listed.push(render(event));
+        }
+    }
+    listed.reverse();
+    listed
 }

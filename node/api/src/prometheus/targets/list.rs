@@ -49,7 +49,7 @@ impl Request {
             "" => None,
             text => Some(text.parse().map_err(|_| ApiError::invalid_parameter("limitPerPool", "must be a number that is not negative"))?),
         };
-        let words: Vec<_> = params.get("search").split_whitespace().map(str::to_lowercase).collect();
+        let words: Vec<_> = params.get("search").replace([',', '{', '}'], " ").split_whitespace().map(str::to_lowercase).collect();
         if words.len() > WORDS_MAX {
             return Err(ApiError::invalid_parameter("search", format_args!("must have at most {WORDS_MAX} words")));
         }
@@ -61,10 +61,10 @@ impl Request {
         })
     }
 
-    /// Whether each word occurs in one of `texts` or in a label, written as `name=value`. Both must be redacted.
+    /// Whether each word occurs in one of `texts` or in a label, written as `name=value` or as in PromQL. Both must be redacted.
     fn finds(&self, texts: &[&str], labels: &LabelSet) -> bool {
-        let pairs = labels.iter().flat_map(|(name, value)| [name.as_str(), "=", value.as_str(), " "]);
-        let all = pairs.chain(texts.iter().flat_map(|text| [*text, " "])).collect::<String>().to_lowercase();
+        let pairs = labels.iter().map(|(name, value)| format!("{name}={value} {name}={value:?} {name:?}={value:?} "));
+        let all = pairs.chain(texts.iter().map(|text| format!("{text} "))).collect::<String>().to_lowercase();
         self.words.iter().all(|word| all.contains(word.as_str()))
     }
 }

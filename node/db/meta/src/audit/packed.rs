@@ -2,7 +2,7 @@
 
 use super::{Entry, Filter};
 use auth::Action;
-use auth::audit::{Record, RequestId, STATUS_UNKNOWN};
+use auth::audit::{Class, Record, RequestId, STATUS_UNKNOWN};
 use lz4_flex::block::{compress_prepend_size_with_dict, decompress_size_prepended_with_dict};
 use model::Timestamp;
 use std::sync::Arc;
@@ -24,8 +24,10 @@ pub(super) struct PackedEntry {
     time: Timestamp,
     request_id: RequestId,
     principal_hash: u32,
+    subject_hash: u16,
+    workspace_hash: u16,
     action: Action,
-    is_allowed: bool,
+    class: Class,
     /// Whether the request has a status.
     pub(super) is_complete: bool,
     /// The entry, with zeros for the fields that would not compress.
@@ -35,12 +37,13 @@ pub(super) struct PackedEntry {
 impl PackedEntry {
     pub(super) fn new(store: u64, record: Record) -> Self {
         let Record { time, request_id, action, status, .. } = record;
-        let principal_hash = record.who.principal.as_ref().map_or(0, |principal| hash(&principal.to_string()));
-        let is_allowed = record.decision.is_allowed;
+        let principal_hash = record.who.principal.as_ref().map_or(0, |principal| name_hash(&principal.resource));
+        let subject_hash = hash(record.details.subject.as_deref().unwrap_or_default()) as u16;
+        let (workspace_hash, class) = (hash(record.workspace().unwrap_or_default()) as u16, record.class());
         let rest = Entry { number: 0, store, record: Record { time: 0, request_id: RequestId([0; 16]), ..record } };
         let json = serde_json::to_vec(&rest).expect("audit records have only text keys");
         let json = compress_prepend_size_with_dict(&json, DICTIONARY).into();
-        Self { time, request_id, principal_hash, action, is_allowed, is_complete: status != STATUS_UNKNOWN, json }
+        Self { time, request_id, principal_hash, subject_hash, workspace_hash, action, class, is_complete: status != STATUS_UNKNOWN, json }
     }
 
     pub(super) fn unpack(&self, number: u64) -> Entry {
@@ -51,8 +54,10 @@ impl PackedEntry {
 
     /// Whether `filter` may take it. This is much cheaper than unpacking it.
     pub(super) fn may_match(&self, filter: &Filter) -> bool {
-        filter.takes_request(self.time, self.action, self.is_allowed)
-            && filter.principal.as_deref().is_none_or(|principal| hash(principal) == self.principal_hash)
+        let may_be_principal = |name: &str| name_hash(name) == self.principal_hash || hash(name) as u16 == self.subject_hash;
+        filter.takes_request(self.time, self.action, self.class)
+            && filter.principal.as_deref().is_none_or(may_be_principal)
+            && filter.workspace.as_deref().is_none_or(|id| hash(id) as u16 == self.workspace_hash)
     }
 
     pub(super) fn heap_bytes(&self) -> u64 {
@@ -60,6 +65,11 @@ impl PackedEntry {
     }
 }
 
-fn hash(principal: &str) -> u32 {
-    xxh3_64(principal.as_bytes()) as u32
+/// An ARN and its resource have the same.
+fn name_hash(principal: &str) -> u32 {
+    hash(principal.rsplit(':').next().unwrap_or_default())
+}
+
+fn hash(text: &str) -> u32 {
+    xxh3_64(text.as_bytes()) as u32
 }

@@ -62,13 +62,14 @@ pub async fn put_silence(
     new_id: String,
     silence: Silence,
     expected: Option<Vec<u64>>,
+    editor: Option<String>,
 ) -> Result<Result<String, SilenceError>, CallError> {
     let silence = match node.local.compute(move || silence.validate().map(|()| silence)).await.map_err(CallError::unavailable)? {
         Ok(silence) => silence,
         Err(error) => return Ok(Err(error)),
     };
     node.messenger.ensure_control_group(workspace).await?;
-    change_silence(node, workspace, Request::PutSilence { new_id, id, silence, expected }).await
+    change_silence(node, workspace, Request::PutSilence { new_id, id, silence, expected, editor }).await
 }
 
 /// Ends a silence.

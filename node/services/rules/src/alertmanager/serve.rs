@@ -4,11 +4,12 @@ use super::{Command, Loaded, Outcome, Query, Rejected, Request, Response, State,
 use crate::RulesHandle;
 use crate::group::Leader;
 use alerting::alertmanager::alert::PostedAlert;
+use alerting::alertmanager::matchers::compile;
 use alerting::alertmanager::silence::{Silence, SilenceError};
 use alerting::alertmanager::view::{Page, View};
 use base::task;
 use db_client::CallError;
-use model::Timestamp;
+use model::{Matcher, Timestamp};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -19,7 +20,9 @@ pub(crate) async fn serve(node: &Arc<RulesHandle>, leader: &Arc<Leader>, request
     let command = match request {
         Request::PostAlerts(alerts) => return post_alerts(node, leader, alerts).await.map(Response::Posted),
         Request::Read(query) => return read(node, leader, query).await,
-        Request::PutSilence { new_id, id, silence, expected } => return put_silence(node, leader, new_id, id, silence, expected).await,
+        Request::PutSilence { new_id, id, silence, expected, editor } => {
+            return put_silence(node, leader, new_id, id, silence, expected, editor).await;
+        }
         Request::ExpireSilence(id) => Command::ExpireSilence(id),
         Request::Record(attempts) => Command::Record(attempts),
     };
@@ -33,6 +36,7 @@ async fn put_silence(
     id: Option<String>,
     silence: Silence,
     expected: Option<Vec<u64>>,
+    editor: Option<String>,
 ) -> Result<Response, CallError> {
     let measure = move || (silence.memory_if_large(), silence.compiled_bytes(), silence);
     let (memory, compiled_bytes, silence) = task::blocking(measure).await.map_err(CallError::unavailable)?;
@@ -46,7 +50,7 @@ async fn put_silence(
     };
     // The next tick of the dispatcher corrects this if the silence is not stored.
     leader.alertmanager().compiled_bytes.fetch_add(compiled_bytes, Ordering::Relaxed);
-    let (replaced, command) = (id.clone(), Command::PutSilence { new_id, id, silence, expected });
+    let (replaced, command) = (id.clone(), Command::PutSilence { new_id, id, silence, expected, editor });
     let Some(memory) = memory else { return propose(leader, command).await };
     let _turn = leader.alertmanager().large_silence.lock().await;
     let (loaded, (state, now_ms)) = (definition::current(node, leader).await?, snapshot(leader)?);
@@ -127,6 +131,11 @@ async fn read(node: &RulesHandle, leader: &Arc<Leader>, query: Query) -> Result<
 /// Answers a query. Takes too long for the reactor.
 pub(super) fn answer(loaded: &Loaded, state: &State, now_ms: Timestamp, query: &Query) -> Response {
     let view = View { config: &loaded.definition.config, state, muter: &loaded.muter(state, now_ms), now_ms };
+    let explain = |labels, search: Option<&[Matcher]>| {
+        let mut explanation = view.explain(labels, search);
+        explanation["definition"] = loaded.status().into();
+        Response::Json(explanation)
+    };
     let response = match query {
         Query::Alerts { filter, after } => view.alerts(filter, *after).map(Response::Alerts),
         Query::Silences { filter, after } => Ok(Response::Silences(view.silences(filter, after.as_deref()), now_ms)),
@@ -135,11 +144,8 @@ pub(super) fn answer(loaded: &Loaded, state: &State, now_ms: Timestamp, query: &
             Ok(Response::Silences(Page { items, has_more: false }, now_ms))
         }
         Query::History(filter) => view.history(filter).map(Response::Json),
-        Query::Explain(labels) => {
-            let mut explanation = view.explain(labels);
-            explanation["definition"] = loaded.status().into();
-            Ok(Response::Json(explanation))
-        }
+        Query::Explain(labels) => Ok(explain(labels, None)),
+        Query::ExplainMatching(labels, filter) => compile(filter).map(|search| explain(labels, Some(&search))),
     };
     response.unwrap_or_else(|error| Response::InvalidFilter(error.to_string()))
 }

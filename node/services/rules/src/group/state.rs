@@ -144,7 +144,7 @@ mod tests {
 
     fn silence(id: &str, starts_at_ms: i64) -> Command {
         let silence = Silence { matchers: parse_list("a=1").unwrap(), starts_at_ms, ends_at_ms: starts_at_ms + HOUR, ..Silence::default() };
-        Command::Alertmanager(alertmanager::Command::PutSilence { new_id: id.to_owned(), id: None, silence, expected: None })
+        Command::Alertmanager(alertmanager::Command::PutSilence { new_id: id.to_owned(), id: None, silence, expected: None, editor: None })
     }
 
     fn collect() -> Command {

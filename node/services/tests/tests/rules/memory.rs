@@ -60,7 +60,7 @@ impl Ruler {
         let matchers = parse_list(&format!("n={number}")).unwrap();
         let silence =
             Silence { matchers, ends_at_ms: self.node.now_ms() + 3_600_000, comment: "x".repeat(comment_bytes), ..Silence::default() };
-        client::put_silence(&self.node.services.rules, WORKSPACE, None, number.to_string(), silence, None).await.unwrap()
+        client::put_silence(&self.node.services.rules, WORKSPACE, None, number.to_string(), silence, None, None).await.unwrap()
     }
 }
 

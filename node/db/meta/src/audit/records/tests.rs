@@ -151,8 +151,8 @@ proptest::proptest! {
             principal: like(2).and_then(|record| Some(record.who.principal?.to_string())),
             action: like(3).map(|record| record.action.as_str().to_uppercase()),
             is_allowed: like(4).map(|record| record.decision.is_allowed),
-            after: None,
             limit: PAGE_MAX,
+            ..Filter::default()
         };
         let expected: Vec<Entry> = entries.into_iter().filter(|entry| filter.takes(entry)).collect();
         proptest::prop_assert_eq!(decode::<AuditLog>(&encode(&log)).unwrap().read(&filter), expected);

@@ -269,7 +269,7 @@ fn a_late_incident_is_shown_unless_a_silence_has_covered_it() {
         let mut state = WorkspaceState::default();
         let matchers = parse_list("instance=1").unwrap();
         let silence = Silence { matchers, starts_at_ms: 1000, ends_at_ms: silenced_until_ms, ..Silence::default() };
-        let put = crate::alertmanager::Command::PutSilence { new_id: "s".to_owned(), id: None, silence, expected: None };
+        let put = crate::alertmanager::Command::PutSilence { new_id: "s".to_owned(), id: None, silence, expected: None, editor: None };
         state.alertmanager.apply(1000, put);
         let Edit::Alert { rule, change: Change::Put(alert) } = firing(1, 0) else { panic!("not an alert") };
         let late = Some(LateNotice { announced_ms: 100_000, starts_at_ms: 20_000, shown_until_ms: 135_000 });
