@@ -75,7 +75,8 @@ test("a workspace is created, configured and deleted", async ({ page, open }) =>
   await press(page, "Edit settings");
   await page.getByLabel("Retention in days").fill("30");
   await page.getByRole("dialog").getByRole("button", { name: "Save" }).click();
-  await page.getByLabel("Permanently delete the samples that are 30 to 150 days old").check();
+  await expect(page.getByRole("dialog")).toContainText("You can undo this");
+  await page.getByLabel("Remove the samples that are 30 to 150 days old").check();
   await confirm(page, "Save");
   await expect(page.getByText("30 days")).toBeVisible();
   await press(page, "Edit limits");

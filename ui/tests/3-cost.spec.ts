@@ -75,9 +75,10 @@ test("queries, dashboards and the keep list take metrics off the recommendations
     await page.reload();
     await expect(page.getByRole("alert")).toContainText("theirs");
     await expect(page.getByRole("button", { name: "Save" })).toBeDisabled();
-    await press(page, "Continue with my version");
+    await page.getByLabel("Keep mine").check();
+    await press(page, "Merge");
     await press(page, "Save");
-    await expect(page.getByRole("button", { name: "Discard changes" })).toBeDisabled();
+    await expect(page.getByRole("button", { name: "Discard draft" })).toBeHidden();
 
     await openTab(page, "Recommendations");
     const rows = page.getByRole("region", { name: "Recommendations" }).locator("tbody tr");

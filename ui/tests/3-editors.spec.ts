@@ -22,8 +22,13 @@ const change = (cluster: Cluster, method: string, route: string, json?: object) 
 
 const read = async (cluster: Cluster, route: string) => (await cluster.send(route)).text();
 const group = (name: string, value: number) => `name: ${name}\nrules:\n  - record: r\n    expr: vector(${value})\n`;
-const marked = (page: Page, name: string) => page.getByRole("region", { name }).locator("mark");
+const theirChanges = (page: Page) => page.getByRole("region", { name: "Their changes" });
 const submit = (page: Page, name = "Save") => page.getByRole("dialog").getByRole("button", { name, exact: true }).click();
+
+async function keepMine(page: Page) {
+  await page.getByLabel("Keep mine").check();
+  await press(page, "Merge");
+}
 
 async function saveGroup(page: Page) {
   await press(page, "Save group");
@@ -45,11 +50,11 @@ test("the rule editor keeps its draft and shows a colleague's change", async ({ 
 
   await cluster.send(rules, group("g", 3));
   await saveGroup(page);
-  await expect(marked(page, "Stored version").filter({ hasText: "vector(3)" })).toBeVisible();
-  await expect(marked(page, "Your draft").filter({ hasText: "vector(2)" })).toBeVisible();
+  await expect(page.getByRole("region", { name: "Their lines" })).toContainText("vector(3)");
+  await expect(page.getByRole("region", { name: "Your lines" })).toContainText("vector(2)");
   await expect(page.getByRole("button", { name: "Save group" })).toHaveCount(0);
   expect(await read(cluster, rules)).toContain("vector(3)");
-  await press(page, "Keep my draft");
+  await keepMine(page);
   await cluster.send(rules, group("other", 4));
   await saveGroup(page);
   await expect(page).toHaveURL(/tab=rules/);
@@ -131,7 +136,7 @@ test("the Alertmanager configuration is validated, saved and tested", async ({ p
   await text.fill(config(`${url}/mine`));
   await cluster.send(route, JSON.stringify({ alertmanager_config: config(`${url}/theirs`) }));
   await press(page, "Save configuration");
-  await expect(marked(page, "Stored version")).toContainText(["theirs"]);
+  await expect(theirChanges(page)).toContainText("theirs");
   await press(page, "Discard my draft");
   await expect(text).toHaveValue(config(`${url}/theirs`));
 });
@@ -168,8 +173,8 @@ test("settings and limits keep drafts and both users' changes", async ({ page, c
   await expect(page.getByLabel("max_series", { exact: true })).toHaveValue("5000");
   await change(cluster, "PUT", `${base}/limits`, { max_rules: 7 });
   await submit(page);
-  await expect(marked(page, "Stored version")).toHaveText(["max_rules: 7"]);
-  await press(page, "Keep my draft");
+  await expect(theirChanges(page)).toContainText("+ max_rules: 7");
+  await press(page, "Merge");
   await confirm(page, "Save");
   expect(JSON.parse(await read(cluster, `${base}/limits`)).data).toMatchObject({ max_series: 5000, max_rules: 7 });
 
@@ -177,8 +182,8 @@ test("settings and limits keep drafts and both users' changes", async ({ page, c
   await page.getByLabel("Retention in days").fill("200");
   await change(cluster, "PATCH", `${base}/configuration`, { retentionPeriodInDays: 400 });
   await submit(page);
-  await press(page, "Keep my draft");
-  await page.getByLabel("Permanently delete the samples that are 200 to 400 days old").check();
+  await keepMine(page);
+  await page.getByLabel("Remove the samples that are 200 to 400 days old").check();
   await confirm(page, "Save");
   await expect(page.getByText("200 days")).toBeVisible();
 });
@@ -198,8 +203,8 @@ test("policies and trust policies are not overwritten", async ({ page, cluster, 
   await page.getByLabel("Document").fill(allow("aps:GetSeries"));
   await cluster.send("access/put-policy", { name: "shared", document: allow("aps:ListRules") });
   await submit(page);
-  await expect(marked(page, "Stored version")).toContainText(["aps:ListRules"]);
-  await press(page, "Keep my draft");
+  await expect(theirChanges(page)).toContainText("aps:ListRules");
+  await keepMine(page);
   await confirm(page, "Save");
   expect(await read(cluster, "access/document?policy=shared")).toContain("aps:GetSeries");
 
@@ -232,7 +237,7 @@ test("without ETags, the Alertmanager configuration is created, and conflicts ar
     await text.fill(config("mine"));
     await cluster.send(route, JSON.stringify({ alertmanager_config: config(name) }));
     await press(page, "Save configuration");
-    await expect(marked(page, "Stored version").first()).toContainText(name);
+    await expect(theirChanges(page)).toContainText(name);
     expect(await read(cluster, route)).toContain(name);
   };
   await removeEtags(page, /\/mimir\/api\/v1\/alerts/);
@@ -247,7 +252,7 @@ test("without ETags, the Alertmanager configuration is created, and conflicts ar
   await cluster.send(route, JSON.stringify({ alertmanager_config: config("first") }));
   await page.reload();
   await saveOverColleague("changed");
-  await press(page, "Keep my draft");
+  await keepMine(page);
   // An ETag that appears later is no conflict.
   await page.unrouteAll({ behavior: "ignoreErrors" });
   await page.reload();

@@ -1,6 +1,6 @@
 import { test as base, expect, type Page } from "@playwright/test";
 import { ROOT } from "./cluster";
-import { press } from "./fixtures";
+import { confirm, press, submitImpatiently } from "./fixtures";
 import { CLIENT } from "./provider";
 import { SHORT_SESSION_S, Site } from "./site";
 
@@ -229,4 +229,24 @@ test("without the cluster's help, a key works for one tab, and a sign-out says w
   await signIn();
   await expect(page.getByRole("navigation")).toContainText("Signed in for this tab");
   expect(await page.evaluate(() => JSON.stringify(localStorage))).not.toContain("Basic");
+});
+
+test("a person with single sign-on acts once, and the history and the audit log have the same name", async ({ page, site }) => {
+  const attachment = { holder: { kind: "role", name: "on-call" }, policy: "FlotillaOnCallAccess" };
+  await site.cluster.send("access/attach-policy", attachment);
+  await startSignIn(page, site);
+  await logIn(page, "id-1");
+  await expect(result(page)).toBeVisible();
+  await page.goto(`${site.url}/ui/alerts?tab=silences&new=1&filter=Down`);
+  await page.getByLabel("Comment").fill("once");
+  await page.getByLabel("Author").fill("the team");
+  await submitImpatiently(page, "Create silence");
+  await expect(page.getByRole("article")).toHaveCount(1);
+  await press(page, "Extend");
+  await confirm(page, "Extend");
+  await page.getByRole("tab", { name: "History" }).click();
+  await expect(page.getByText("edited by ann@example.com; created by the team")).toBeVisible();
+  const changes = await site.cluster.send("api/v1/audit?kind=change&principal=assumed-role/on-call/ann@example.com");
+  expect((await changes.json()).data).toHaveLength(3);
+  await site.cluster.send("access/detach-policy", attachment);
 });

@@ -114,17 +114,13 @@ test("the form keeps its draft, and does not overwrite a concurrent edit", async
   await page.goto(workspace.url({ tab: "silences" }));
   await press(page, "Edit");
   await page.getByLabel("Comment").fill("mine");
-  await page.reload();
-  await press(page, "Back");
-  await page.getByRole("tab", { name: "Alerts" }).click();
   await extend(5);
-  await page.getByRole("tab", { name: "Silences" }).click();
-  await press(page, "Edit");
+  await page.reload();
   await expect(page.getByLabel("Comment")).toHaveValue("mine");
   await expect(page.getByRole("alert")).toContainText("It was changed while you were editing");
   await expect(page.getByRole("button", { name: "Save silence" })).toBeDisabled();
   await checkLayout(page, "conflict");
-  await press(page, "Keep my draft");
+  await press(page, "Merge");
 
   // This change arrives after the form has checked for one, so only the node can detect it.
   let endsAt = "";
@@ -133,9 +129,9 @@ test("the form keeps its draft, and does not overwrite a concurrent edit", async
     await route.continue();
   });
   await press(page, "Save silence");
-  await expect(page.getByRole("region", { name: "Stored version" }).locator("mark")).toHaveText([/^end: /, /^comment: known/]);
+  await expect(page.getByRole("region", { name: "Their changes" })).toContainText("+ end: ");
   expect(await workspace.silences()).toMatchObject([{ comment: "known", endsAt }]);
-  await press(page, "Keep my draft");
+  await press(page, "Merge");
   await confirm(page, "Save silence");
   expect(await workspace.silences()).toMatchObject([{ id: first?.id, comment: "mine", endsAt, annotations: { ticket: "OPS-1" } }]);
 

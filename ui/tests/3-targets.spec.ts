@@ -52,6 +52,11 @@ test("targets show their health, their errors and their relabeling, and the rule
     await page.getByLabel("Search by").fill("owner=b");
     await page.keyboard.press("Enter");
     await expect(rows).toHaveCount(1);
+    for (const [search, found] of Object.entries({ 'owner="<b>a</b>"': /<b>a/, '{job="teams", owner="b"}': /404/ })) {
+      await page.getByLabel("Search by").fill(search);
+      await page.keyboard.press("Enter");
+      await expect(rows).toHaveText([found]);
+    }
     await press(page, "Steps");
     await expect(page.getByRole("region", { name: "Step 1" })).toContainText('+ owner="b"');
     await expect(page.getByRole("region", { name: "Step 2" })).toContainText("no change");

@@ -5,10 +5,11 @@ import { confirm, press, test } from "./fixtures";
 test("a backup is started and listed", async ({ page, open }) => {
   await open("cluster");
   const backups = page.getByRole("region", { name: "Backups" });
+  await press(page, "List stored backups");
+  await expect(backups).toContainText("The store has no backups.");
   await press(page, "Back up now");
   await confirm(page, "Back up now");
   await expect(backups).toContainText("succeeded");
-  await press(page, "List stored backups");
   await expect(
     backups
       .getByRole("table")
@@ -84,6 +85,15 @@ test("a banner names a workspace by its alias", async ({ page, open }) => {
   await page.unrouteAll({ behavior: "wait" });
 });
 
+test("a page says when its node hangs", async ({ page, cluster, open }) => {
+  await open("targets");
+  await expect(page.getByRole("region", { name: "No scrape targets" })).toBeVisible();
+  cluster.signal(0, "SIGSTOP");
+  await expect(page.getByText("The node is not answering.")).toBeVisible();
+  cluster.signal(0, "SIGCONT");
+  await expect(page.getByText("This page is out of date.")).toBeHidden();
+});
+
 test("the cluster page reports a killed node", async ({ page, cluster, open }) => {
   await open("cluster");
   await expect(page.getByText("The cluster is healthy: 3 nodes with full redundancy.")).toBeVisible();
@@ -93,8 +103,13 @@ test("the cluster page reports a killed node", async ({ page, cluster, open }) =
 });
 
 test("without two of three nodes, no page shows a leader or keeps loading", async ({ page, cluster, open }) => {
+  await open("");
+  const firing = page.locator("div:has(> p:text-is('Firing alerts')) > .stat");
+  await expect(firing).toHaveText(/^\d+$/);
   await cluster.kill(1);
   await cluster.kill(2);
+  await expect(page.getByText("This page is out of date.")).toBeVisible();
+  await expect(firing).toHaveText("–");
   await open("cluster");
   await expect(page.getByRole("status").filter({ hasText: "The cluster is down." })).toContainText("Users cannot write, query");
   const shards = page.getByRole("region", { name: "Shards" });

@@ -21,11 +21,20 @@ export class Workspace {
 
   constructor(private cluster: Cluster) {}
 
-  send = (route: string, body?: string | object) => this.cluster.send(`workspaces/${this.id}/${route}`, body);
+  send = (route: string, body?: string | object, method?: string) => this.cluster.send(`workspaces/${this.id}/${route}`, body, method);
+
+  text = async (route: string) => (await this.send(route)).text();
+
+  /** Stores samples, each given by its age in seconds and its value. */
+  write(metric: Labels, ...samples: [number, number][]) {
+    const [timestamps, values] = [samples.map(([age]) => Date.now() - 1000 * age), samples.map(([, value]) => value)];
+    return this.send("api/v1/import", `${JSON.stringify({ metric, timestamps, values })}\n`);
+  }
 
   read = async <T>(route: string) => (await (await this.send(route)).json()) as T;
 
-  url = (params: Labels = {}) => `${this.cluster.url}/ui/alerts?${new URLSearchParams({ workspace: this.id, ...params })}`;
+  url = (params: Labels = {}, page = "alerts") =>
+    `${this.cluster.url}/ui/${page}?${new URLSearchParams({ workspace: this.id, ...params })}`;
 
   silences = () => this.read<Silence[]>("alertmanager/api/v2/silences");
 

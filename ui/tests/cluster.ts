@@ -73,6 +73,9 @@ export class Cluster {
     return this.send("api/v1/import", series.map((metric) => `${JSON.stringify({ metric, values, timestamps })}\n`).join(""));
   }
 
+  /** Makes a node hang, or lets it go on. */
+  signal = (index: number, signal: "SIGSTOP" | "SIGCONT") => this.nodes[index]?.kill(signal);
+
   async kill(index: number) {
     const node = this.nodes[index];
     if (node?.kill("SIGKILL")) await once(node, "exit");

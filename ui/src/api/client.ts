@@ -56,24 +56,44 @@ function errorMessage(text: string): string {
 const STALE_READS =
   /^workspaces\/[^/]+\/(api\/v1\/(query|query_range|query_exemplars|series|labels|label|metadata)|dashboards|pages)(\/|$)/;
 
+const CHANGE_TIMEOUT_MS = 60_000;
+
+/** Returns the value of an `Idempotency-Key` header. A node acts only once on the requests that share it. */
+export const newIdempotencyKey = () => crypto.getRandomValues(new Uint32Array(4)).join("-");
+
+/** The headers that make a change fail unless the resource has this ETag, or without one, unless it is missing. */
+export const preconditionOf = (etag?: string | null): Record<string, string> => (etag ? { "If-Match": etag } : { "If-None-Match": "*" });
+
 export async function send(
   route: string,
   { method, params = {}, form, json, yaml, file, headers: extraHeaders, signal, authorization }: Options = {},
 ): Promise<Response> {
   const url = new URL(route, apiRoot);
   const stale = !method && STALE_READS.test(route) ? { partial_response: "auto" } : {};
-  url.search = encode(form ? params : { ...stale, ...params }).toString();
+  for (const [name, value] of encode(form ? params : { ...stale, ...params })) url.searchParams.append(name, value);
   const headers = new Headers(extraHeaders);
   const credentials = authorization ?? getAuthorization();
   if (credentials) headers.set("Authorization", credentials);
   if (json !== undefined) headers.set("Content-Type", "application/json");
   if (yaml !== undefined) headers.set("Content-Type", "application/yaml");
   const body = form ? encode({ ...stale, ...form }) : json === undefined ? (yaml ?? file) : JSON.stringify(json);
+  const verb = method ?? (body === undefined ? "GET" : "POST");
+  // Reads that are posted have a form or a signal.
+  const isChange = verb !== "GET" && !form && !signal;
   // A response from the browser's cache would have an old date.
-  const request: RequestInit = { method: method ?? (body === undefined ? "GET" : "POST"), headers, body, signal, cache: "no-store" };
+  const request: RequestInit = {
+    method: verb,
+    headers,
+    body,
+    signal: isChange ? AbortSignal.timeout(CHANGE_TIMEOUT_MS) : signal,
+    cache: "no-store",
+  };
   const sentMs = browserNowMs();
   const response = await fetch(url, request).catch(() => {
-    throw new ApiError(`Cannot reach the node at ${url.host}.`, 0);
+    throw new ApiError(
+      isChange ? `The node at ${url.host} did not answer. The change may have been made.` : `Cannot reach the node at ${url.host}.`,
+      0,
+    );
   });
   observeServerTime(response.headers, sentMs, browserNowMs());
   if (response.ok) return response;

@@ -21,6 +21,14 @@ export interface Shard {
   replicas: { store: number; role: string; is_lost: boolean }[];
 }
 
+export interface WorkspaceShards {
+  id: string;
+  shards: number;
+  generations: { from_ms: number; shards: number[] }[];
+}
+
 export const CLUSTER_REFRESH_MS = 3000;
 
 export const useNodes = (enabled = true) => useData<Node[]>("cluster/nodes", { enabled, refreshMs: CLUSTER_REFRESH_MS });
+
+export const useWorkspaceShards = () => useData<WorkspaceShards[]>("cluster/workspaces", { refreshMs: CLUSTER_REFRESH_MS });

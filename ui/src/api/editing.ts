@@ -1,8 +1,10 @@
-import { useMutation, useQuery, useQueryClient } from "@tanstack/react-query";
+import { useQuery, useQueryClient } from "@tanstack/react-query";
 import { useEffect } from "react";
 import { useSession } from "../app/session";
 import { useDraft } from "../lib/draft";
-import { ApiError, send, type Params } from "./client";
+import { merge, type Choice, type Conflict } from "../lib/merge";
+import { ApiError, newIdempotencyKey, preconditionOf, send, type Params } from "./client";
+import { useChange } from "./hooks";
 
 /** A version of a resource. The value of one that does not exist is what its editor starts with. */
 export interface Stored<T> {
@@ -35,17 +37,19 @@ export interface Resource<T> {
   read: () => Promise<Stored<T>>;
   /** Returns the text by which two versions are compared and shown. */
   print: (value: T) => string;
-  /** Applies the changes from `base` to `mine` to the stored value. Without it, a draft that is kept replaces all of that value. */
-  merge?: (mine: T, base: T, stored: T) => T;
 }
 
-/** Stores `value`. The headers make the request fail if the resource is no longer `base`. They are empty if `base` exists and has no ETag. */
+/** Stores `value`. The headers make the request fail if the resource is no longer `base`. They also let the node recognize a repetition. */
 export type Write<T> = (value: T, headers: Record<string, string>, base: Stored<T>) => Promise<unknown>;
 
 interface Draft<T> {
   value: T;
   /** The version that was shown when the user began to edit. */
   base: Stored<T>;
+  /** The changes of others that the user has decided against. */
+  overridden?: Conflict[];
+  /** Set once this value has been sent. */
+  idempotencyKey?: string;
 }
 
 export interface Editing<T> {
@@ -54,8 +58,10 @@ export interface Editing<T> {
   setValue: (value: T) => void;
   hasDraft: boolean;
   discard: () => void;
-  /** Set while the draft is based on another version than the stored one. `keep` bases it on the stored one. */
-  conflict?: { mine: string; stored: string | null; keep: () => void };
+  /** Set while the draft is based on another version than the stored one. `rebase` merges the two. */
+  outdated?: { base: T; rebase: (choices: Choice[]) => void };
+  overridden: Conflict[];
+  print: (value: T) => string;
   canSave: boolean;
   isSaving: boolean;
   /** Why the last attempt to save failed, unless that was the conflict. */
@@ -70,40 +76,31 @@ function isSameVersion<T>(one: Stored<T>, other: Stored<T>, print: Resource<T>["
 }
 
 /** Writes over `base` only. Without its ETag, the resource is read and compared first, which is not atomic. */
-async function writeOver<T>({ read, print }: Pick<Resource<T>, "read" | "print">, write: Write<T>, value: T, base: Stored<T>) {
-  if (base.etag || !base.exists) return write(value, base.etag ? { "If-Match": base.etag } : { "If-None-Match": "*" }, base);
+async function writeOver<T>({ read, print }: Omit<Resource<T>, "key">, write: Write<T>, { value, base, idempotencyKey = "" }: Draft<T>) {
+  const headers = { "Idempotency-Key": idempotencyKey };
+  if (base.etag || !base.exists) return write(value, { ...headers, ...preconditionOf(base.etag) }, base);
   if (!isSameVersion(base, await read(), print)) throw new ApiError("It was changed while you were editing.", 412);
-  return write(value, {}, base);
+  return write(value, headers, base);
 }
 
-/** Keeps the fields of a form that the user has changed, and takes the others from the stored version. */
-export const mergeFields = <T extends Record<string, string>>(mine: T, base: T, stored: T): T => ({
-  ...stored,
-  ...Object.fromEntries(Object.entries(mine).filter(([name, value]) => value !== base[name])),
-});
-
 /** Edits a resource: keeps a draft, saves it only over the version that it is based on, and reports conflicts. The result is for `Loaded`. */
-export function useEditing<T>({ key, read, print, merge }: Resource<T>) {
+export function useEditing<T>({ key, read, print }: Resource<T>) {
   const { workspace } = useSession();
   const client = useQueryClient();
   const queryKey = ["editing", workspace, key];
   const query = useQuery({ queryKey, queryFn: read, gcTime: 0, refetchOnWindowFocus: true });
   const [kept, setDraft, discard] = useDraft<Draft<T> | null>(key, null);
-  const saving = useMutation({
-    gcTime: 0,
-    mutationFn: async ({ write, value, base }: Draft<T> & { write: Write<T> }) => {
-      try {
-        const body = (await writeOver({ read, print }, write, value, base)) as { warnings?: string[] } | null | undefined;
-        // The next edit must start from the new version.
-        await client.refetchQueries({ queryKey });
-        discard();
-        void client.invalidateQueries();
-        return body?.warnings ?? [];
-      } catch (error) {
-        if (error instanceof ApiError && error.status === 412) await client.refetchQueries({ queryKey });
-        throw error;
-      }
-    },
+  const saving = useChange(async ({ write, draft }: { write: Write<T>; draft: Draft<T> }) => {
+    try {
+      const body = (await writeOver({ read, print }, write, draft)) as { warnings?: string[] } | null | undefined;
+      // The next edit must start from the new version.
+      await client.refetchQueries({ queryKey });
+      discard();
+      return body?.warnings ?? [];
+    } catch (error) {
+      if (error instanceof ApiError && error.status === 412) await client.refetchQueries({ queryKey });
+      throw error;
+    }
   });
 
   // A save whose response was lost, or a colleague's equal change, leaves a draft that changes nothing.
@@ -114,30 +111,41 @@ export function useEditing<T>({ key, read, print, merge }: Resource<T>) {
 
   const editingOf = (stored: Stored<T>): Editing<T> => {
     const draft = isObsolete ? null : kept;
-    const { value, base } = draft ?? { value: stored.value, base: stored };
-    const hasConflict = !saving.isPending && !isSameVersion(base, stored, print);
-    const setValue = (next: T, nextBase = base) => {
+    const { value, base, overridden = [], idempotencyKey }: Draft<T> = draft ?? { value: stored.value, base: stored };
+    const isOutdated = !saving.isPending && !isSameVersion(base, stored, print);
+    const unusedKey = newIdempotencyKey();
+    const change = (next: Draft<T>) => {
       saving.reset();
-      setDraft({ value: next, base: nextBase });
+      setDraft(next);
     };
-    const keep = () => setValue(merge && stored.exists ? merge(value, base.value, stored.value) : value, stored);
+    const rebase = (choices: Choice[]) => {
+      const merged = stored.exists ? merge(value, base.value, stored.value, choices) : { value, conflicts: [] };
+      change({
+        value: merged.value,
+        base: stored,
+        overridden: [...overridden, ...merged.conflicts.filter((_, at) => choices[at] === "mine")],
+      });
+    };
     return {
       value,
       stored,
-      setValue: (next) => !saving.isPending && setValue(next),
+      print,
+      overridden,
+      setValue: (next) => !saving.isPending && change({ value: next, base, overridden }),
       hasDraft: draft !== null,
       discard: () => {
         saving.reset();
         discard();
       },
-      conflict: hasConflict ? { mine: print(value), stored: stored.exists ? print(stored.value) : null, keep } : undefined,
-      canSave: !hasConflict && (draft !== null || !stored.exists),
+      outdated: isOutdated ? { base: base.value, rebase } : undefined,
+      canSave: !isOutdated && (draft !== null || !stored.exists),
       isSaving: saving.isPending,
-      error: hasConflict ? null : saving.error,
+      error: isOutdated || !draft ? null : saving.error,
       save: (write, onSaved) => {
         // The draft keeps the base of a value that was not edited, in case there is a conflict.
-        setDraft({ value, base });
-        saving.mutate({ write, value, base }, { onSuccess: (warnings) => onSaved?.(warnings) });
+        const sent = { value, base, overridden, idempotencyKey: idempotencyKey ?? unusedKey };
+        setDraft(sent);
+        saving.run({ write, draft: sent }, onSaved);
       },
     };
   };

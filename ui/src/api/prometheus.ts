@@ -1,6 +1,6 @@
 import { useQuery } from "@tanstack/react-query";
 import { serverNowMs } from "../lib/clock";
-import type { Labels } from "../lib/format";
+import { formatSeries, type Labels } from "../lib/format";
 import { fetchJson, path, type Params } from "./client";
 
 /** The boundary rule, the lower and upper bound, and the count. */
@@ -32,6 +32,8 @@ export interface Range {
   start: number;
   end: number;
   step: number;
+  /** The time of one more point, between `end` and the next step. */
+  last?: number;
 }
 
 export interface Exemplar {
@@ -73,10 +75,33 @@ export async function runQuery(workspace: string, params: Params, limit: number,
   };
 }
 
-/** Returns a range that is aligned to its step. */
+/** Returns a range whose steps are aligned, so that the node can cache them, and whose last point is at `end`. */
 export function rangeOf(seconds: number, end = serverNowMs() / 1000, step = Math.max(1, Math.ceil(seconds / 240))): Range {
-  const last = Math.floor(end / step) * step;
-  return { start: last - Math.ceil(seconds / step) * step, end: last, step };
+  const aligned = Math.floor(end / step) * step;
+  return { start: aligned - Math.ceil(seconds / step) * step, end: aligned, step, last: end - aligned >= 0.001 ? end : undefined };
+}
+
+/** Runs a range query, and adds its last point from an instant query. */
+export async function runRange(workspace: string, text: string, { last, ...steps }: Range, limit: number, signal?: AbortSignal) {
+  if (last === undefined) return runQuery(workspace, { query: text, ...steps }, limit, signal);
+  // These must mean the same in both queries. The first alternative skips strings.
+  const times = { start: steps.start, end: last, range: last - steps.start, step: steps.step };
+  const query = text.replace(
+    /"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|`[^`]*`|\b(start|end|range|step)\s*\(\s*\)/g,
+    (found, name?: keyof typeof times) => (name ? String(times[name]) : found),
+  );
+  const [past, latest] = (await Promise.all(
+    [steps, { time: last }].map((params) => runQuery(workspace, { query, ...params }, limit, signal)),
+  )) as [Result, Result];
+  const series = new Map(past.series.map((one) => [formatSeries(one.metric), one]));
+  const join = <T>(before?: T[], after?: T[]) => (after ? [...(before ?? []), ...after] : before);
+  for (const { metric, values, histograms } of latest.series) {
+    const known = series.get(formatSeries(metric));
+    series.set(formatSeries(metric), { metric, values: join(known?.values, values), histograms: join(known?.histograms, histograms) });
+  }
+  const union = (kind: "warnings" | "infos") => [...new Set([...past[kind], ...latest[kind]])];
+  const isCut = past.isCut || latest.isCut || series.size > limit;
+  return { ...past, series: [...series.values()].slice(0, limit), isCut, warnings: union("warnings"), infos: union("infos") };
 }
 
 /** The current values of a query, refreshed regularly. */

@@ -28,7 +28,7 @@ function useAuthorization(): string | null {
 }
 
 export function App() {
-  const settings = useJson<{ accessControl: boolean; singleSignOn: boolean }>(SETTINGS);
+  const settings = useJson<{ accessControl: boolean; singleSignOn: boolean }>(SETTINGS, { refreshMs: false });
   const authorization = useAuthorization();
   const [isCallback, setIsCallback] = useState(location.pathname.endsWith("/callback"));
   const [ssoError, setSsoError] = useState<Error | null>(null);
@@ -65,7 +65,7 @@ function SignedIn() {
     queryKey: ["caller", workspace],
     queryFn: async () => sessionOf(await fetchData<Caller>("access/caller", { params: { workspace } }), workspace),
     placeholderData: keepPreviousData,
-    refetchInterval: (query) => (query.state.data ? 30_000 : 3000),
+    refetchInterval: (query) => (query.state.data ? 15_000 : 3000),
   });
   const ids = caller.data?.workspaces.map(({ id }) => id) ?? [];
   const substitute = named || ids.includes(workspace) ? undefined : ids[0];

@@ -6,6 +6,7 @@ import { sessionExpiry } from "../api/credentials";
 import { OutageContext, outageOf, useWorkspaceHealth } from "../api/health";
 import { signOut } from "../api/session";
 import { Denied } from "../components/Denied";
+import { Freshness } from "../components/Freshness";
 import { ClusterVerdict, HomeVerdict, StaleReadsBanner, WorkspaceVerdict } from "../components/Health";
 import { followLink } from "../components/Link";
 import { Empty, Loading } from "../components/Loaded";
@@ -84,11 +85,13 @@ export function Shell() {
           {!hasOwnHeading && <Title>{page?.title ?? "Not found"}</Title>}
           <ErrorBoundary key={`${id} ${workspace}`}>
             {isTrial && <Alert role="note">This node is a trial. It scrapes every target a second time, and sends nothing else.</Alert>}
-            <Banner health={health} />
-            <StaleReadsBanner health={health} />
-            <OutageContext value={outageOf(health)}>
-              <Suspense fallback={<Loading />}>{content}</Suspense>
-            </OutageContext>
+            <Freshness>
+              <Banner health={health} />
+              <StaleReadsBanner health={health} />
+              <OutageContext value={outageOf(health)}>
+                <Suspense fallback={<Loading />}>{content}</Suspense>
+              </OutageContext>
+            </Freshness>
           </ErrorBoundary>
         </Stack>
       </AppShell.Main>

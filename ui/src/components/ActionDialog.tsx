@@ -1,5 +1,6 @@
 import { Button, Group, Modal, Stack } from "@mantine/core";
-import { useState, type ReactNode } from "react";
+import { useRef, useState, type ReactNode } from "react";
+import { newIdempotencyKey } from "../api/client";
 import { useChange } from "../api/hooks";
 import { Form } from "./Form";
 import { Failure } from "./Loaded";
@@ -7,23 +8,26 @@ import { Failure } from "./Loaded";
 /** Returns the value of a named field of the dialog. */
 export type Fields = (name: string) => string;
 
+/** The key stays the same while the fields do, so that a second attempt can be recognized. */
+export type Action = (field: Fields, idempotencyKey: string) => Promise<unknown>;
+
 interface ButtonProps {
   label: string;
   title: string;
   isDangerous?: boolean;
   isPrimary?: boolean;
-  startsOpen?: boolean;
-  onClose?: () => void;
+  onOpen?: () => void;
 }
 
 interface BodyProps {
-  action: (field: Fields) => Promise<unknown>;
+  action: Action;
   confirm?: string;
   isDangerous?: boolean;
-  children: ReactNode;
+  /** A function gets the error of the last attempt. */
+  children: ReactNode | ((error: Error | null) => ReactNode);
 }
 
-/** A button that asks for confirmation and input before it runs an action. */
+/** A button that asks for confirmation and input before it runs an action. Both stay as they were when the dialog was opened. */
 export function ActionDialog({ action, confirm, children, ...button }: ButtonProps & BodyProps) {
   return (
     <DialogButton {...button}>
@@ -38,24 +42,28 @@ export function ActionDialog({ action, confirm, children, ...button }: ButtonPro
 
 /** A button that opens a dialog. The content is mounted only while that is open. */
 export function DialogButton(props: ButtonProps & { children: (close: () => void) => ReactNode }) {
-  const { label, title, isDangerous, isPrimary, startsOpen = false, onClose, children } = props;
-  const [isOpen, setOpen] = useState(startsOpen);
-  const close = () => {
-    setOpen(false);
-    onClose?.();
+  const { label, title, isDangerous, isPrimary, onOpen, children } = props;
+  const [dialog, setDialog] = useState({ isOpen: false, title, openings: 0 });
+  const open = () => {
+    onOpen?.();
+    setDialog({ isOpen: true, title, openings: dialog.openings + 1 });
   };
+  const close = () => setDialog((current) => ({ ...current, isOpen: false }));
   return (
     <>
       <Button
         size={isPrimary ? "xs" : "compact-xs"}
         variant={isPrimary ? "filled" : "subtle"}
         color={isDangerous ? "red" : undefined}
-        onClick={() => setOpen(true)}
+        onClick={open}
       >
         {label}
       </Button>
-      <Modal opened={isOpen} onClose={close} title={title} size="lg" closeButtonProps={{ "aria-label": "Close" }}>
-        {children(close)}
+      <Modal opened={dialog.isOpen} onClose={close} title={dialog.title} size="lg" closeButtonProps={{ "aria-label": "Close" }}>
+        {/* A dialog that is fading out takes no second click. */}
+        <div key={dialog.openings} inert={!dialog.isOpen}>
+          {children(close)}
+        </div>
       </Modal>
     </>
   );
@@ -82,16 +90,19 @@ export function DialogFooter({ confirm, isDangerous, isDisabled, isPending, clos
   );
 }
 
-function Body({ action, confirm, isDangerous, children, close }: BodyProps & { close: () => void }) {
-  const [content, setContent] = useState<HTMLDivElement | null>(null);
-  const change = useChange(() => {
-    const values = new FormData(content?.closest("form") ?? undefined);
-    return action((name) => String(values.get(name) ?? "").trim());
-  }, close);
+function Body(props: BodyProps & { close: () => void }) {
+  const [{ action, confirm, isDangerous, children, close }] = useState(props);
+  const keys = useRef(new Map<string, string>());
+  const change = useChange((values: FormData) => {
+    const input = JSON.stringify([...values]);
+    const key = keys.current.get(input) ?? newIdempotencyKey();
+    keys.current.set(input, key);
+    return action((name) => String(values.get(name) ?? "").trim(), key);
+  });
   return (
-    <Form onSubmit={() => change.mutate()}>
-      <Stack ref={setContent} gap="sm" fz="sm">
-        {children}
+    <Form onSubmit={(values) => change.run(values, close)}>
+      <Stack gap="sm" fz="sm">
+        {typeof children === "function" ? children(change.error) : children}
         <Failure error={change.error} />
         <DialogFooter confirm={confirm} isDangerous={isDangerous} isPending={change.isPending} close={close} />
       </Stack>

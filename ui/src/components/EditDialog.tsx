@@ -31,7 +31,7 @@ function Body<T>({ resource, write, confirm = "Save", children, close }: BodyPro
   return (
     <Loaded query={useEditing(resource)}>
       {(editing) => (
-        <Form onSubmit={() => editing.save(write, close)}>
+        <Form onSubmit={() => editing.canSave && editing.save(write, close)}>
           <Stack gap="sm" fz="sm">
             {children(editing)}
             <EditStatus editing={editing} />

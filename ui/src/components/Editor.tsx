@@ -35,18 +35,20 @@ function language({ base, may }: Session) {
   return new PromQLExtension().setComplete({ remote: { url: apiRoot + base, fetchFn } }).asExtension();
 }
 
+export const NOT_RUN = "The result is that of the earlier text. Press Enter to run this one.";
+
 /** A PromQL editor. Enter runs the query, and Shift+Enter adds a line. */
-export function Editor({ value, onRun }: { value: string; onRun: (query: string) => void }) {
+export function Editor({ value, onChange, onRun }: { value: string; onChange: (query: string) => void; onRun: () => void }) {
   const session = useSession();
   const parent = useRef<HTMLDivElement>(null);
   const view = useRef<EditorView>(null);
-  const latest = useRef({ onRun, session });
+  const latest = useRef({ value, onChange, onRun, session });
   useEffect(() => {
-    latest.current = { onRun, session };
+    latest.current = { value, onChange, onRun, session };
   });
   useEffect(() => {
-    const run = (editor: EditorView) => {
-      latest.current.onRun(editor.state.doc.toString());
+    const run = () => {
+      latest.current.onRun();
       return true;
     };
     const editor = new EditorView({
@@ -54,6 +56,9 @@ export function Editor({ value, onRun }: { value: string; onRun: (query: string)
       extensions: [
         EditorView.cspNonce.of(styleNonce),
         EditorView.lineWrapping,
+        EditorView.updateListener.of(({ docChanged, state }) => {
+          if (docChanged && state.doc.toString() !== latest.current.value) latest.current.onChange(state.doc.toString());
+        }),
         EditorView.contentAttributes.of({ "aria-label": "PromQL expression" }),
         placeholder("Enter a PromQL expression"),
         keymap.of([{ key: "Enter", run, shift: insertNewlineAndIndent }, ...defaultKeymap, ...historyKeymap]),
@@ -72,7 +77,7 @@ export function Editor({ value, onRun }: { value: string; onRun: (query: string)
   return (
     <Group gap="xs" wrap="nowrap" align="start">
       <div ref={parent} style={{ flex: 1, minWidth: 0 }} />
-      <Button onClick={() => onRun(view.current?.state.doc.toString() ?? value)}>Run</Button>
+      <Button onClick={onRun}>Run</Button>
     </Group>
   );
 }

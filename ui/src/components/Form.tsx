@@ -1,13 +1,14 @@
 import { TextInput, type TextInputProps } from "@mantine/core";
 import { useState, type ReactNode } from "react";
+import { formatTime } from "../lib/format";
 
-export function Form({ onSubmit, children }: { onSubmit: () => void; children: ReactNode }) {
+export function Form({ onSubmit, children }: { onSubmit: (values: FormData) => void; children: ReactNode }) {
   return (
     <form
       onSubmit={(event) => {
         event.preventDefault();
         event.stopPropagation();
-        onSubmit();
+        onSubmit(new FormData(event.currentTarget));
       }}
     >
       {children}
@@ -29,6 +30,29 @@ export function CommitInput({ value, onCommit, ...props }: TextInputProps & { va
       onChange={(event) => setDraft(event.target.value)}
       onBlur={commit}
       onKeyDown={(event) => event.key === "Enter" && commit()}
+    />
+  );
+}
+
+type TimeProps = Omit<TextInputProps, "value" | "onChange"> & { seconds?: number; onChange: (seconds?: number) => void };
+
+/** A field for a local time. It keeps what is typed, and reports only complete times. */
+export function TimeInput({ seconds, onChange, ...props }: TimeProps) {
+  const [draft, setDraft] = useState<string>();
+  return (
+    <TextInput
+      {...props}
+      type="datetime-local"
+      step={1}
+      max="9999-12-31T23:59:59"
+      value={draft ?? (seconds === undefined ? "" : formatTime(seconds * 1000).replace(" ", "T"))}
+      onChange={({ target: { value, validity } }) => {
+        setDraft(value);
+        // While a year is being typed, it is 2, 20 and 202.
+        if (Date.parse(value) >= 0) onChange(Date.parse(value) / 1000);
+        else if (!value && !validity.badInput) onChange(undefined);
+      }}
+      onBlur={() => setDraft(undefined)}
     />
   );
 }

@@ -35,7 +35,7 @@ export function Stat({ label, value, note }: { label: string; value: ReactNode; 
       <Text size="sm" c="dimmed">
         {label}
       </Text>
-      <Text fz={24} fw={600}>
+      <Text fz={24} fw={600} className="stat">
         {value ?? "–"}
       </Text>
       <Text component="div" size="xs" c="dimmed">

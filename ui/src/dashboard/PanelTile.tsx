@@ -1,9 +1,10 @@
 import { Text } from "@mantine/core";
 import { skipToken, useQuery } from "@tanstack/react-query";
 import { memo, useId, useMemo, type ComponentType } from "react";
-import { runQuery } from "../api/prometheus";
+import { runQuery, runRange } from "../api/prometheus";
 import { ErrorBoundary } from "../app/ErrorBoundary";
 import { useSession } from "../app/session";
+import { endOf } from "../graph/lines";
 import { attempt } from "../lib/attempt";
 import { formatCount, formatDuration } from "../lib/format";
 import { formatEnd, PANELS_MAX, panelsHref, QUERIES_MAX } from "../pages/query/panels";
@@ -52,8 +53,10 @@ async function load(workspace: string, panel: Panel, scope: Scope, requests: Pan
   const run = async (planned: PanelRequest) => {
     const request = { ...planned, query: await fitRateInterval(planned.expr, planned.scope, view.measureInterval) };
     const { query, range, time, refId } = request;
-    const [params, limit] = time === undefined ? [range, SERIES_MAX.range] : [{ time }, SERIES_MAX.instant];
-    const { series, isCut, warnings } = await runQuery(workspace, { query, ...params }, limit, signal);
+    const limit = time === undefined ? SERIES_MAX.range : SERIES_MAX.instant;
+    const { series, isCut, warnings } = await (time === undefined
+      ? runRange(workspace, query, range, limit, signal)
+      : runQuery(workspace, { query, time }, limit, signal));
     if (isCut) throw new Error(`Query ${refId} has more than ${formatCount(limit)} series. Narrow the variables, or open it in Query.`);
     return { request, series, warnings };
   };
@@ -69,7 +72,7 @@ function queryHref(requests: Request[], type: string): string | undefined {
   const options = {
     tab: type === "heatmap" ? type : time === undefined ? "graph" : "table",
     range_input: formatDuration(Math.max(range.step, range.end - range.start)),
-    end_input: formatEnd(time ?? range.end),
+    end_input: formatEnd(time ?? endOf(range)),
   };
   const queries = [...new Set(requests.map(({ query }) => query))];
   const length = Math.min(PANELS_MAX, Math.ceil(queries.length / QUERIES_MAX));

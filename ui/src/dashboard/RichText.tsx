@@ -1,6 +1,6 @@
 import { Anchor, Typography } from "@mantine/core";
 import { marked } from "marked";
-import { createElement, Fragment, useMemo, type ReactNode } from "react";
+import { createElement, Fragment, useMemo, type ComponentType, type ReactNode } from "react";
 import { Link } from "../components/Link";
 import { isWebUrl, pageHref } from "../lib/url";
 import { interpolateText, type Scope } from "./interpolate";
@@ -42,19 +42,21 @@ export function Links({ links = [], scope }: { links?: LinkSpec[]; scope: Scope 
   ));
 }
 
+type LinkComponent = ComponentType<{ url: string; children: ReactNode }>;
+
 /** Builds new elements of harmless kinds from an inert document. No attribute is copied. */
-function rebuild(node: Node, key: number): ReactNode {
+function rebuild(node: Node, key: number, Anchor: LinkComponent): ReactNode {
   if (!(node instanceof Element)) return node instanceof Text ? node.data : null;
   const tag = node.localName;
   if (DROPPED.has(tag)) return null;
   if (tag === "br" || tag === "hr") return createElement(tag, { key });
   if (tag === "img") return node.getAttribute("alt");
-  const children = Array.from(node.childNodes, rebuild);
+  const children = Array.from(node.childNodes, (child, index) => rebuild(child, index, Anchor));
   if (tag === "a")
     return (
-      <SafeLink key={key} url={node.getAttribute("href") ?? ""}>
+      <Anchor key={key} url={node.getAttribute("href") ?? ""}>
         {children}
-      </SafeLink>
+      </Anchor>
     );
   return createElement(KEPT.has(tag) ? tag : Fragment, { key }, children);
 }
@@ -62,11 +64,15 @@ function rebuild(node: Node, key: number): ReactNode {
 /** Browsers log a policy violation for these attributes even in an inert document. Safety does not depend on renaming them. */
 const quieted = (html: string) => html.replace(/<[a-z][^<>]*/gi, (tag) => tag.replace(/\s(?=(on\w+|style)=)/gi, " data-"));
 
-/** Shows the Markdown or HTML of a dashboard. */
-export function RichText({ text, mode = "markdown" }: { text: string; mode?: string }) {
+/** Shows Markdown or HTML. */
+export function RichText({ text, mode = "markdown", link = SafeLink }: { text: string; mode?: string; link?: LinkComponent }) {
   const content = useMemo(() => {
     if (mode !== "markdown" && mode !== "html") return <pre>{text}</pre>;
-    return rebuild(new DOMParser().parseFromString(quieted(mode === "html" ? text : marked(text, { async: false })), "text/html").body, 0);
-  }, [text, mode]);
+    return rebuild(
+      new DOMParser().parseFromString(quieted(mode === "html" ? text : marked(text, { async: false })), "text/html").body,
+      0,
+      link,
+    );
+  }, [text, mode, link]);
   return <Typography fz="sm">{content}</Typography>;
 }

@@ -76,19 +76,25 @@ function periodOfPanel(panel: Panel, scope: Scope, timing: Timing): Period {
     : period;
 }
 
-function showsOnlyLast(panel: Panel): boolean {
-  if (!["stat", "gauge", "bargauge", "piechart"].includes(panel.type) || panel.transformations?.length) return false;
-  const { calcs = [], values } = panel.options?.reduceOptions ?? {};
-  return !values && calcs.every((calc) => ["last", "lastNotNull", "current"].includes(calc));
+/** Whether a point between two steps leaves the numbers of a panel right. It would count twice in a total, and needs no bar of its own. */
+function takesLastPoint({ type, options, transformations, fieldConfig }: Panel): boolean {
+  const isLast = (calc: string) => ["last", "lastNotNull", "current"].includes(calc);
+  if (transformations?.length) return false;
+  if (type === "timeseries")
+    return (
+      fieldConfig?.defaults?.custom?.drawStyle !== "bars" &&
+      (options?.legend?.calcs ?? []).every((calc) => isLast(calc) || ["min", "max", "mean"].includes(calc))
+    );
+  const { calcs = [], values } = options?.reduceOptions ?? {};
+  return ["stat", "gauge", "bargauge", "piechart"].includes(type) && !values && calcs.every(isLast);
 }
 
 /** Points lie on multiples of the step, so that a refresh does not move them. A current value must not be a long step old, though. */
 function rangeOf({ start, end }: Period, step: number, isCurrent: boolean, { timeZone }: Calendar): Range {
-  if (isCurrent && step > LAG_MAX_SECONDS) return { start: end - Math.floor((end - start) / step) * step, end, step };
   // Steps of whole days begin at midnight in the time zone.
   const offset = step % 86400 === 0 ? toWallTime(end * 1000, timeZone).getTime() / 1000 - end || 0 : 0;
   const align = (time: number) => Math.floor((time + offset) / step) * step - offset;
-  return { start: align(start), end: align(end), step };
+  return { start: align(start), end: align(end), step, last: isCurrent && step > LAG_MAX_SECONDS && end > align(end) ? end : undefined };
 }
 
 export function requestsOf(panel: Panel, scope: Scope, timing: Timing): PanelRequest[] {
@@ -116,7 +122,7 @@ export function requestsOf(panel: Panel, scope: Scope, timing: Timing): PanelReq
       scope: full,
       now: timing.now,
       // A step that the author chose, such as 1d, may stand for whole days.
-      range: rangeOf(period, step, showsOnlyLast(upgrade(panel)) && step !== (minimum ?? minimumOf(panel)), timing),
+      range: rangeOf(period, step, takesLastPoint(upgrade(panel)) && step !== (minimum ?? minimumOf(panel)), timing),
     };
     const instant = { ...request, time: period.end };
     return !target.instant ? [request] : target.range ? [request, instant] : [instant];

@@ -12,15 +12,15 @@ function drawCells(rows: Row[], range: Range, max: number): Drawing {
   const times = timesOf(range);
   const draw = (plot: uPlot) => {
     const { ctx, bbox } = plot;
-    const [width, height] = [bbox.width / Math.max(1, times.length - 1), bbox.height / rows.length];
+    const [edges, height] = [times.map((time) => Math.round(plot.valToPos(time, "x", true))), bbox.height / rows.length];
     ctx.save();
     ctx.fillStyle = "#e8590c";
     rows.forEach(({ counts }, row) =>
       counts.forEach((count, index) => {
         if (!(count > 0) || index === 0) return;
-        const [left, right] = [Math.round((index - 1) * width), Math.round(index * width)];
+        const [left = 0, right = 0] = [edges[index - 1], edges[index]];
         ctx.globalAlpha = 0.08 + 0.92 * Math.sqrt(count / max);
-        ctx.fillRect(bbox.left + left, bbox.top + bbox.height - (row + 1) * height, right - left, height);
+        ctx.fillRect(left, bbox.top + bbox.height - (row + 1) * height, right - left, height);
       }),
     );
     ctx.restore();

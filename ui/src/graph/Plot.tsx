@@ -4,6 +4,7 @@ import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";
 import type { Range } from "../api/prometheus";
 import { formatTime } from "../lib/format";
+import { endOf } from "./lines";
 
 export interface Drawing {
   data: uPlot.AlignedData;
@@ -79,7 +80,7 @@ export function Plot({ drawing, range, label, height = 320, onZoom, timeZone }: 
       legend: { show: false },
       cursor: { y: false, sync: SHARED_CURSOR, points: { show: false }, drag: { x: zoom.current !== undefined, setScale: false } },
       scales: {
-        x: { range: [range.start, range.end] },
+        x: { range: [range.start, endOf(range)] },
         ...Object.fromEntries(drawing.yAxes.map(({ range }, index) => [scaleKey(index), { range }])),
       },
       axes: [

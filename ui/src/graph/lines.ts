@@ -24,13 +24,22 @@ export interface Line {
   max: number;
 }
 
-export const timesOf = ({ start, end, step }: Range) =>
-  Array.from({ length: Math.round((end - start) / step) + 1 }, (_, i) => start + i * step);
+/** Times have milliseconds. */
+const TOLERANCE = 0.0005;
 
-export const indexOf = (time: number, { start, step }: Range) => Math.round((time - start) / step);
+export const endOf = ({ end, last = end }: Range) => last;
 
-/** Whether a series whose newest sample is at `newest` lacks the last step of a range. Steps after `now` do not count. */
-export const hasEnded = (newest: number, { end, step }: Range, now = end) => newest + step < Math.min(end, now) + 0.0005;
+export function timesOf({ start, end, step, last }: Range): number[] {
+  const steps = Array.from({ length: Math.round((end - start) / step) + 1 }, (_, i) => start + i * step);
+  return last === undefined ? steps : [...steps, last];
+}
+
+export const indexOf = (time: number, { start, end, step }: Range) =>
+  Math.round((Math.min(time, end) - start) / step) + Number(time > end + TOLERANCE);
+
+/** Whether a series whose newest sample is at `newest` lacks the last point of a range. Points after `now` do not count. */
+export const hasEnded = (newest: number, { end, step, last = Infinity }: Range, now = end) =>
+  last <= now ? newest + TOLERANCE < last : newest + step < Math.min(end, now) + TOLERANCE;
 
 export const paletteColor = (index: number) => `oklch(${62 + (index % 3) * 5}% 0.17 ${(255 + index * 137.5) % 360})`;
 

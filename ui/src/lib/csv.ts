@@ -1,4 +1,4 @@
-const NUMBER = /^[+-]?(\d+\.?\d*(e[+-]?\d+)?)$/i;
+const NUMBER = /^[+-]?(\d+\.?\d*(e[+-]?\d+)?|Inf|NaN)$/i;
 
 /** Quotes a cell. An apostrophe keeps spreadsheets from running text as a formula. */
 function cell(text: string): string {

@@ -111,3 +111,10 @@ export function useDraftKeys(): string[] {
     return owner === principal && place === workspace && key ? key : [];
   });
 }
+
+/** What the user has typed over `applied` and not yet run. It is `applied` again once that changes. */
+export function useTyped<T>(key: string, applied: T) {
+  const [draft, setDraft, discard] = useDraft<{ over: string; value: T } | null>(key, null);
+  const over = JSON.stringify(applied);
+  return [draft?.over === over ? draft.value : applied, (value: T) => setDraft({ over, value }), discard] as const;
+}

@@ -3,7 +3,15 @@ export type Labels = Record<string, string>;
 const compact = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 4 });
 const UNITS: Record<string, number> = { y: 31536000, w: 604800, d: 86400, h: 3600, m: 60, s: 1, ms: 0.001 };
 
-export const formatCount = (value: number) => value.toLocaleString("en", { maximumFractionDigits: 1 });
+/** Formats a measurement. A small one is never rounded to 0. */
+export const formatCount = (value: number) =>
+  value.toLocaleString("en", Math.abs(value) < 1 ? { maximumSignificantDigits: 2 } : { maximumFractionDigits: 1 });
+
+/** Formats a setting with all its digits. */
+export const formatExact = (value: number) => value.toLocaleString("en", { maximumFractionDigits: 20 });
+
+/** Returns the part of an ARN that names its principal or resource, such as `user/ada`. */
+export const formatPrincipal = (arn?: string | null) => arn?.replace(/^arn(:[^:]*){4}:/, "") ?? "–";
 
 export const plural = (count: number, one: string, many = `${one}s`) => `${formatCount(count)} ${count === 1 ? one : many}`;
 

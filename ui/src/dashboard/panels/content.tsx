@@ -22,8 +22,8 @@ export const NoData = ({ text }: { text?: string }) => (
 
 /** The range of the query with the smallest step. It has at least two points. */
 export function finestRange(answers: Answer[]): Range {
-  const [{ start, end, step } = { start: 0, end: 0, step: 1 }] = answers
+  const [{ start, end, step, last } = { start: 0, end: 0, step: 1, last: undefined }] = answers
     .map(({ request }) => request.range)
     .sort((a, b) => a.step - b.step);
-  return { start, end: Math.max(end, start + step), step };
+  return end > start ? { start, end, step, last } : { start, end: start + step, step };
 }

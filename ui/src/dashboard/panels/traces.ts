@@ -22,7 +22,8 @@ export function aligned({ timesMs, values }: Timeline, { request }: Field, range
   const index = (time: number) => Math.max(0, Math.floor((time - range.start) / range.step));
   values.forEach((value, row) => {
     const time = Number(timesMs[row]) / 1000;
-    if (typeof value === "number") result.fill(value, index(time), index(time + (request?.range ?? range).step));
+    if (time === range.last) result.fill(typeof value === "number" ? value : null, -1);
+    else if (typeof value === "number") result.fill(value, index(time), index(time + (request?.range ?? range).step));
   });
   return result;
 }

@@ -1,13 +1,24 @@
-import { Badge, Group, NativeSelect } from "@mantine/core";
+import { Badge, Group, NativeSelect, Text } from "@mantine/core";
 import { useData } from "../../api/hooks";
+import { useAliases } from "../../app/aliases";
+import { useSession } from "../../app/session";
 import { DataTable } from "../../components/DataTable";
-import { CommitInput } from "../../components/Form";
-import { Loaded } from "../../components/Loaded";
+import { CommitInput, TimeInput } from "../../components/Form";
+import { Snapshot } from "../../components/Freshness";
 import { Section } from "../../components/Section";
-import { formatTime } from "../../lib/format";
+import { formatPrincipal, formatTime } from "../../lib/format";
 import { setParams, useParam } from "../../lib/url";
 
 const RECORDS_MAX = 1000;
+
+const KINDS = [
+  { value: "", label: "All but reads", kinds: ["change", "session", "denial"] },
+  { value: "change", label: "Changes", kinds: ["change"] },
+  { value: "denial", label: "Denied requests", kinds: ["denial"] },
+  { value: "session", label: "Sign-ins", kinds: ["session"] },
+  { value: "read", label: "Reads", kinds: ["read"] },
+  { value: "all", label: "All", kinds: [] },
+];
 
 interface AuditRecord {
   number: number;
@@ -24,64 +35,98 @@ interface AuditRecord {
   decision: { isAllowed: boolean };
 }
 
-const shorten = (arn?: string) => <span title={arn}>{arn?.split(":").slice(5).join(":") ?? "–"}</span>;
-
-function formatTarget({ target = {}, issuedKeyId }: AuditRecord): string {
-  const parts = Object.entries(target).map(([kind, name]) => `${kind}: ${name}`);
-  if (issuedKeyId !== undefined) parts.push(`issued key: ${issuedKeyId}`);
-  return parts.join(", ") || "–";
+function Request({ action, resource, command, target = {}, issuedKeyId }: AuditRecord) {
+  const names = Object.entries({ ...target, ...(issuedKeyId && { "issued key": issuedKeyId }) }).map(([kind, name]) => `${kind}: ${name}`);
+  const details = [resource && formatPrincipal(resource), command, ...names].filter(Boolean).join(", ");
+  return (
+    <div style={{ overflowWrap: "anywhere" }}>
+      {action}
+      <Text size="xs" c="dimmed" title={details}>
+        {useAliases()(details)}
+      </Text>
+    </div>
+  );
 }
 
-function formatStatus({ status, outcome }: AuditRecord): string {
-  if (outcome === undefined) return String(status);
-  return status === 0 ? "outcome unknown" : `${status}, outcome unknown`;
+function Result({ decision, status, outcome }: AuditRecord) {
+  if (!decision.isAllowed) return <Badge color="red">denied</Badge>;
+  if (outcome) return <Badge color="orange">{status > 0 && `${status}, `}outcome unknown</Badge>;
+  return (
+    <Badge color={status < 400 ? "green" : "orange"}>
+      {status < 400 ? "allowed" : "failed"}, {status}
+    </Badge>
+  );
 }
+
+const Principal = ({ who, sourceIp }: AuditRecord) => (
+  <div style={{ overflowWrap: "anywhere" }}>
+    <span title={who.issuer ?? who.principal}>{who.subject ?? formatPrincipal(who.principal)}</span>
+    <Text size="xs" c="dimmed">
+      {sourceIp}
+    </Text>
+  </div>
+);
 
 export function AuditLog() {
-  const params = { principal: useParam("principal"), action: useParam("action"), decision: useParam("decision") };
-  const records = useData<AuditRecord[]>("api/v1/audit", { params: { ...params, limit: RECORDS_MAX } });
+  const workspaces = useSession().workspaces.map(({ id, alias }) => ({ value: id, label: alias ?? id }));
+  const [kind, workspace, principal, action] = [useParam("kind"), useParam("in"), useParam("principal"), useParam("action")];
+  const times = { start: useParam("start"), end: useParam("end") };
+  const params = { kind: KINDS.find(({ value }) => value === kind)?.kinds, workspace, principal, action, ...times, limit: RECORDS_MAX };
+  const records = useData<AuditRecord[]>("api/v1/audit", { params, refreshMs: false });
+  if (workspace && !workspaces.some(({ value }) => value === workspace)) workspaces.push({ value: workspace, label: workspace });
+  const time = (name: keyof typeof times, label: string) => (
+    <TimeInput
+      size="xs"
+      label={label}
+      seconds={Number(times[name]) || undefined}
+      onChange={(seconds) => setParams({ [name]: String(seconds ?? "") })}
+    />
+  );
   return (
     <Section title="Audit log" note={`The newest ${RECORDS_MAX} matching records.`}>
       <Group gap="xs">
-        <CommitInput size="xs" label="Principal ARN" value={params.principal} onCommit={(principal) => setParams({ principal })} />
-        <CommitInput size="xs" label="Action" value={params.action} onCommit={(action) => setParams({ action })} />
         <NativeSelect
           size="xs"
-          label="Decision"
-          data={[{ value: "", label: "any" }, "allowed", "denied"]}
-          value={params.decision}
-          onChange={(event) => setParams({ decision: event.target.value })}
+          label="Kind"
+          data={KINDS.map(({ value, label }) => ({ value, label }))}
+          value={kind}
+          onChange={({ target }) => setParams({ kind: target.value })}
         />
+        <NativeSelect
+          size="xs"
+          maw={200}
+          label="In workspace"
+          data={[{ value: "", label: "Any" }, ...workspaces]}
+          value={workspace}
+          onChange={({ target }) => setParams({ in: target.value })}
+        />
+        <CommitInput
+          size="xs"
+          label="Principal"
+          placeholder="user/ada"
+          value={principal}
+          onCommit={(text) => setParams({ principal: text })}
+        />
+        <CommitInput size="xs" label="Action" value={action} onCommit={(text) => setParams({ action: text })} />
+        {time("start", "From")}
+        {time("end", "To")}
       </Group>
-      <Loaded query={records}>
+      <Snapshot query={records}>
         {(rows) => (
           <DataTable
             rows={rows.toSorted((a, b) => b.number - a.number)}
-            minWidth={1300}
+            minWidth={500}
             pageSize={50}
             empty="No record matches."
             columns={[
               { title: "Time", cell: ({ time }) => formatTime(time) },
-              {
-                title: "Principal",
-                cell: ({ who }) => (who.subject === undefined ? shorten(who.principal) : <span title={who.issuer}>{who.subject}</span>),
-              },
-              { title: "Action", cell: ({ action }) => action },
-              { title: "Resource", cell: ({ resource }) => shorten(resource) },
-              { title: "Command", cell: ({ command }) => command ?? "–" },
-              { title: "Target", cell: formatTarget },
-              { title: "Source", cell: ({ sourceIp }) => sourceIp },
-              {
-                title: "Decision",
-                cell: ({ decision }) => (
-                  <Badge color={decision.isAllowed ? "green" : "red"}>{decision.isAllowed ? "allowed" : "denied"}</Badge>
-                ),
-              },
-              { title: "Status", isNumeric: true, cell: formatStatus },
+              { title: "Result", cell: (record) => <Result {...record} /> },
+              { title: "Principal", cell: (record) => <Principal {...record} /> },
+              { title: "Request", cell: (record) => <Request {...record} /> },
             ]}
           />
         )}
-      </Loaded>
+      </Snapshot>
     </Section>
   );
 }

@@ -1,7 +1,7 @@
 import { Alert, NativeSelect, TextInput } from "@mantine/core";
 import { useState } from "react";
 import { useSession } from "../../app/session";
-import { ActionDialog, type Fields } from "../../components/ActionDialog";
+import { ActionDialog, type Action } from "../../components/ActionDialog";
 import { DataTable } from "../../components/DataTable";
 import { Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
@@ -47,12 +47,16 @@ function CredentialList({ directory, onCreate }: { directory: Directory; onCreat
     description: "",
     state: key.is_active ? "active" : "inactive",
   }));
-  const createToken = async (field: Fields) => {
+  const createToken: Action = async (field, key) => {
     const fields = { user: field("user"), description: field("description"), expires_s: Number(field("days")) * 86400 || undefined };
-    onCreate({ "API token": (await command<{ token: string }>("create-token", fields)).token });
+    onCreate({ "API token": (await command<{ token: string }>("create-token", fields, { "Idempotency-Key": key })).token });
   };
-  const createKey = async (field: Fields) => {
-    const key = await command<{ accessKeyId: string; secretAccessKey: string }>("create-access-key", { user: field("user") });
+  const createKey: Action = async (field, idempotencyKey) => {
+    const key = await command<{ accessKeyId: string; secretAccessKey: string }>(
+      "create-access-key",
+      { user: field("user") },
+      { "Idempotency-Key": idempotencyKey },
+    );
     onCreate({ "Access key ID": key.accessKeyId, "Secret key": key.secretAccessKey });
   };
   const actions = may(CHANGE) && users.length > 0 && (
@@ -60,7 +64,7 @@ function CredentialList({ directory, onCreate }: { directory: Directory; onCreat
       <ActionDialog isPrimary label="Create token" title="Create an API token" confirm="Create" action={createToken}>
         <NativeSelect name="user" label="User" data={users} />
         <TextInput name="description" label="Description" />
-        <TextInput name="days" label="Expires after days" type="number" min={1} placeholder="never" defaultValue={90} />
+        <TextInput name="days" label="Expires after days" type="number" min={1} max={36500} placeholder="never" defaultValue={90} />
       </ActionDialog>
       <ActionDialog isPrimary label="Create access key" title="Create an access key" confirm="Create" action={createKey}>
         <NativeSelect name="user" label="User" data={users} />

@@ -1,4 +1,4 @@
-import { Alert, NativeSelect, TextInput } from "@mantine/core";
+import { Alert, TextInput } from "@mantine/core";
 import { useState } from "react";
 import { fetchJson } from "../../api/client";
 import type { Write } from "../../api/editing";
@@ -8,6 +8,7 @@ import { DataTable } from "../../components/DataTable";
 import { Chips } from "../../components/LabelList";
 import { Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
+import { Attach, Detach, policyNames } from "./Attachments";
 import { BUILT_IN_POLICIES, CHANGE, command, useDirectory, type Holder } from "./directory";
 import { CreatePolicy, EditPolicy, examplePolicy } from "./PolicyDialogs";
 
@@ -17,7 +18,7 @@ export function Identities() {
   return (
     <Loaded query={useDirectory()}>
       {({ users, groups, roles, policies }) => {
-        const names = [...BUILT_IN_POLICIES, ...Object.keys(policies)];
+        const names = [...new Set([...BUILT_IN_POLICIES, ...Object.keys(policies)])];
         return (
           <>
             <Holders title="Users" kind="user" holders={users} policies={names} />
@@ -67,9 +68,7 @@ function Holders({ title, kind, holders, policies }: { title: string; kind: Kind
           { title: "Name", cell: ({ name }) => name },
           {
             title: "Policies",
-            cell: ({ attached }) => (
-              <Chips texts={[...attached.policies, ...Object.keys(attached.inline).map((name) => `${name} (inline)`)]} />
-            ),
+            cell: ({ attached }) => <Chips texts={policyNames(attached)} />,
           },
           rows.some(({ groups }) => groups?.length) && { title: "Groups", cell: ({ groups }) => groups?.join(", ") },
           may(CHANGE) && {
@@ -91,19 +90,12 @@ interface ActionsProps extends Holder {
 }
 
 function Actions({ kind, name, attached, trust, policies, remove }: ActionsProps) {
-  const change = (verb: string) => (field: Fields) => command(`${verb}-policy`, { holder: { kind, name }, policy: field("policy") });
   const updateTrust: Write<string> = (text, headers) => command("update-trust", { role: name, trust: text }, headers);
   return (
     <>
       {trust && <EditPolicy kind="role" name={name} label="Trust" title={`Who may assume ${name}`} write={updateTrust} />}
-      {attached.policies.length > 0 && (
-        <ActionDialog label="Detach" title={`Detach a policy from ${name}`} action={change("detach")}>
-          <NativeSelect name="policy" label="Policy" data={attached.policies} />
-        </ActionDialog>
-      )}
-      <ActionDialog label="Attach" title={`Attach a policy to ${name}`} action={change("attach")}>
-        <NativeSelect name="policy" label="Policy" required data={policies.filter((policy) => !attached.policies.includes(policy))} />
-      </ActionDialog>
+      <Detach holder={{ kind, name }} attached={attached} />
+      <Attach holder={{ kind, name }} attached={attached} policies={policies} />
       <ActionDialog label="Delete" title={`Delete ${name}?`} isDangerous action={remove}>
         Clients lose the access that they have through this {kind}.
       </ActionDialog>

@@ -12,7 +12,7 @@ const LABELS = { policy: "Document", role: "Trust policy" };
 
 const textOf = async (response: Response) => ((await response.json()) as { data: { text: string } }).data.text;
 
-const readDocument = (kind: Kind, name: string) => readStored("access/document", textOf, { params: { [kind]: name }, blank: "" });
+export const readDocument = (kind: Kind, name: string) => readStored("access/document", textOf, { params: { [kind]: name }, blank: "" });
 
 interface EditProps {
   kind: Kind;

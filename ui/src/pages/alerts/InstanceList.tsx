@@ -72,7 +72,7 @@ function Row({ instance, shared, onLabel }: { instance: Instance; shared: { labe
         {source && <TextOrLink text={source} label="Source" />}
         {query && may("aps:QueryMetrics") && <Link href={graphOf(query, startsAt)}>Graph</Link>}
         {may("aps:ListAlertManagerAlerts") && <Link href={pageHref("alerts", { tab: "why", filter: matchersOf(labels) })}>Why?</Link>}
-        <SilenceButton label="Silence" matchers={equalities(labels)} />
+        <SilenceButton label="Silence" isExact matchers={equalities(labels)} />
       </div>
     </article>
   );

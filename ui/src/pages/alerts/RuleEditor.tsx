@@ -1,7 +1,7 @@
 import { Alert, Button, Group, NativeSelect, Text, TextInput } from "@mantine/core";
 import { useState } from "react";
 import { fetchJson } from "../../api/client";
-import { absent, mergeFields, readStored, useEditing, type Editing, type Write } from "../../api/editing";
+import { absent, readStored, useEditing, type Editing, type Write } from "../../api/editing";
 import { useData } from "../../api/hooks";
 import { useSession } from "../../app/session";
 import { DialogButton, DialogFooter } from "../../components/ActionDialog";
@@ -13,7 +13,8 @@ import { Loaded } from "../../components/Loaded";
 import { useDraftKeys } from "../../lib/draft";
 import { plural } from "../../lib/format";
 import { navigate, pageHref, setParams, useParam } from "../../lib/url";
-import { RulePreview, type CheckedRule } from "./RulePreview";
+import type { CheckedRule } from "./recorded";
+import { RulePreview } from "./RulePreview";
 import { ruleRoute } from "./ruleRoute";
 import { originName, type RuleGroup } from "./types";
 import { useValidation, Validation, Warnings } from "./Validation";
@@ -62,9 +63,9 @@ function GroupEditor({ place, onSaved }: Omit<Props, "editing">) {
   const parse = async (response: Response) => ({ namespace, text: await response.text() });
   const resource = {
     key: keyOf(place),
-    read: async () => (group ? readStored(ruleRoute(base, namespace, group), parse, { blank }) : absent(blank)),
+    read: async () =>
+      group ? readStored(ruleRoute(base, namespace, group), parse, { blank, params: { verbatim: "true" } }) : absent(blank),
     print: (value: Value) => `# namespace: ${value.namespace}\n${value.text}`,
-    merge: mergeFields<Value>,
   };
   return <Loaded query={useEditing(resource)}>{(editing) => <GroupForm place={place} editing={editing} onSaved={onSaved} />}</Loaded>;
 }
@@ -105,10 +106,11 @@ function useOrigin(namespace: string): string | undefined {
 function GroupForm({ place, editing, onSaved }: Props) {
   const { base, may } = useSession();
   const { value, setValue, stored } = editing;
-  const [previewed, setPreviewed] = useState<CheckedRule[]>([]);
+  const [preview, setPreview] = useState({ text: "", runs: 0 });
   const range = useParam("range", "6h");
   const validation = useValidation<{ name: string; rules: CheckedRule[] }>(`${base}/api/v1/check_rules`, value.text);
   const { valid } = validation;
+  const previewed = (preview.text === value.text && valid?.rules) || [];
   const [storedOrigin, typedOrigin] = [useOrigin(place.namespace), useOrigin(value.namespace)];
   const isReadOnly = stored.exists && !!storedOrigin;
   const origin = isReadOnly ? storedOrigin : typedOrigin;
@@ -119,7 +121,7 @@ function GroupForm({ place, editing, onSaved }: Props) {
           This namespace comes from {originName(origin)} and is read-only here. Change the rules at their source.
         </Alert>
       )}
-      {place.group && !stored.exists && !editing.conflict && (
+      {place.group && !stored.exists && !editing.outdated && (
         <Text size="sm">
           The namespace {place.namespace} has no group {place.group}. Saving creates a group.
         </Text>
@@ -138,7 +140,7 @@ function GroupForm({ place, editing, onSaved }: Props) {
       <Group gap="xs">
         {may("aps:QueryMetrics") && (
           <>
-            <Button size="xs" variant="default" disabled={!valid} onClick={() => setPreviewed(valid?.rules ?? [])}>
+            <Button size="xs" variant="default" disabled={!valid} onClick={() => setPreview({ text: value.text, runs: preview.runs + 1 })}>
               Preview over the last
             </Button>
             <NativeSelect
@@ -155,7 +157,7 @@ function GroupForm({ place, editing, onSaved }: Props) {
         )}
       </Group>
       {previewed.slice(0, PREVIEWS_MAX).map((rule, index) => (
-        <RulePreview key={index} rule={rule} range={range} />
+        <RulePreview key={`${preview.runs} ${index}`} rule={rule} group={previewed} range={range} />
       ))}
       {previewed.length > PREVIEWS_MAX && <Alert>Only the first {PREVIEWS_MAX} rules are previewed.</Alert>}
     </>

@@ -1,21 +1,14 @@
 import { Text } from "@mantine/core";
 import { useQuery } from "@tanstack/react-query";
-import { rangeOf, runQuery, type Series } from "../../api/prometheus";
+import { rangeOf, runRange, type Series } from "../../api/prometheus";
 import { useSession } from "../../app/session";
 import { Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
 import { Graph } from "../../graph/Graph";
 import { formatDuration, parseDuration, plural } from "../../lib/format";
+import { resolveRecorded, type CheckedRule } from "./recorded";
 
 const SERIES_MAX = 200;
-
-export interface CheckedRule {
-  type: "alerting" | "recording";
-  name: string;
-  query: string;
-  /** The rule's `for`, in seconds. */
-  duration: number;
-}
 
 /** Counts the unbroken runs of samples that last at least `duration`. */
 function countFirings({ values = [] }: Series, step: number, duration: number): number {
@@ -28,14 +21,16 @@ function countFirings({ values = [] }: Series, step: number, duration: number): 
   return count;
 }
 
-export function RulePreview({ rule, range: rangeText }: { rule: CheckedRule; range: string }) {
+export function RulePreview({ rule, group, range: rangeText }: { rule: CheckedRule; group: CheckedRule[]; range: string }) {
   const { workspace } = useSession();
+  const { query, unresolved } = resolveRecorded(rule, group);
   const preview = useQuery({
-    queryKey: ["rule preview", workspace, rule.query, rangeText],
+    queryKey: ["rule preview", workspace, query, rangeText],
+    gcTime: 0,
     queryFn: async ({ signal }) => {
       const seconds = parseDuration(rangeText) ?? 3600;
       const range = rangeOf(seconds, undefined, Math.max(15, Math.ceil(seconds / 1440)));
-      return { range, ...(await runQuery(workspace, { query: rule.query, ...range }, SERIES_MAX, signal)) };
+      return { range, ...(await runRange(workspace, query, range, SERIES_MAX, signal)) };
     },
   });
   return (
@@ -48,8 +43,10 @@ export function RulePreview({ rule, range: rangeText }: { rule: CheckedRule; ran
               <Text size="sm">
                 The expression returned {isCut && "more than "}
                 {series.length} series.{" "}
-                {rule.type === "alerting" &&
-                  `Evaluated every ${formatDuration(range.step)}, it would have fired ${isCut ? "at least " : ""}${plural(firings, "time")}.`}
+                {unresolved.length > 0
+                  ? `It reads the stored samples of ${unresolved.join(", ")}, which this group records. Until the group has run, they are missing or differ.`
+                  : rule.type === "alerting" &&
+                    `Evaluated every ${formatDuration(range.step)}, it would have fired ${isCut ? "at least " : ""}${plural(firings, "time")}.`}
               </Text>
               {series.length > 0 && <Graph series={series} range={range} height={200} />}
             </>

@@ -7,7 +7,8 @@ import { LabelList } from "../../components/LabelList";
 import { Link } from "../../components/Link";
 import { Empty, Loaded } from "../../components/Loaded";
 import { formatDuration, formatSeconds, plural } from "../../lib/format";
-import { graphHref, pageHref, useParam } from "../../lib/url";
+import { graphHref, pageHref, setParams, useParam } from "../../lib/url";
+import { DeletedGroups } from "./DeletedGroups";
 import { setExpanded, useIsExpanded } from "./expanded";
 import { MatcherFilter, ReceiverFilter, StateFilter, useAddLabel, useSearch } from "./Filters";
 import { Counts, GroupList, usePaged } from "./GroupList";
@@ -24,6 +25,7 @@ export function Rules() {
   const { base, may } = useSession();
   const rules = useRules();
   const [chosen, mayListAlerts] = [useParam("receiver"), may("aps:ListAlertManagerAlerts")];
+  const showsDeleted = useParam("deleted") !== "";
   const receiver = mayListAlerts ? chosen : "";
   const routed = useJson<Alert[]>(`${base}/alertmanager/api/v2/alerts`, {
     params: { receiver },
@@ -36,6 +38,18 @@ export function Rules() {
         <MatcherFilter param="search" label="Filter by name or labels" />
         {mayListAlerts && <ReceiverFilter />}
       </div>
+      {may("aps:DescribeWorkspace") && may("aps:GetRulerConfig") && (
+        <Button
+          size="compact-sm"
+          variant="subtle"
+          ml="auto"
+          aria-expanded={showsDeleted}
+          onClick={() => setParams({ deleted: showsDeleted ? "" : "1" })}
+        >
+          {showsDeleted ? "Hide" : "Show"} deleted groups
+        </Button>
+      )}
+      {showsDeleted && <DeletedGroups />}
       <Loaded query={rules}>
         {({ groups }) =>
           receiver ? <Loaded query={routed}>{(alerts) => <List groups={groups} routed={alerts} />}</Loaded> : <List groups={groups} />
@@ -78,7 +92,8 @@ function Summary({ group: { name, file, origin, rules } }: { group: ShownRuleGro
       {may("aps:DeleteRulerConfig") && !origin && (
         <ActionDialog label="Delete" title="Delete this group?" isDangerous action={remove}>
           <span className="user-text">
-            All rules of {file} / {name} are deleted, including those that the filters hide. Their alerts resolve.
+            All rules of {file} / {name} are deleted, including those that the filters hide. Their alerts resolve. To restore the group,
+            choose Show deleted groups.
           </span>
         </ActionDialog>
       )}

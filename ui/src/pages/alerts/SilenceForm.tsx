@@ -5,10 +5,11 @@ import { useSession } from "../../app/session";
 import { DialogFooter } from "../../components/ActionDialog";
 import { EditStatus } from "../../components/EditStatus";
 import { Form } from "../../components/Form";
+import { Chips } from "../../components/LabelList";
 import { serverNowMs } from "../../lib/clock";
-import { formatMatchers, MATCHERS_HINT, parseMatchers } from "./matchers";
+import { formatMatcher, formatMatchers, MATCHERS_HINT, parseMatchers } from "./matchers";
 import { DURATION_HINT, writeSilence } from "./silence";
-import { localTime, silenceOf, timesOf, type Draft, type Fields } from "./silenceDraft";
+import { isTime, localTime, silenceOf, timesOf, type Draft, type Fields } from "./silenceDraft";
 import { SilencePreview } from "./SilencePreview";
 import { formatRoughly, Relative } from "./time";
 
@@ -39,9 +40,10 @@ export function SilenceForm({ editing, close }: { editing: Editing<Draft>; close
           required
           {...(!hasMatchers && focused)}
           value={fields.matchers}
-          error={fields.matchers.trim() !== "" && !matchers && "These are not valid matchers. Separate them with commas."}
+          error={fields.matchers.trim() !== "" && !matchers && "These are not valid matchers."}
           onChange={(event) => set({ matchers: event.target.value })}
         />
+        {matchers && <Chips texts={matchers.map(formatMatcher)} />}
         <Times draft={draft} set={set} />
         <Textarea
           label="Comment"
@@ -71,6 +73,7 @@ export function SilenceForm({ editing, close }: { editing: Editing<Draft>; close
 
 function Times({ draft, set }: { draft: Draft; set: (changes: Partial<Fields>) => void }) {
   const [{ fields }, { from, endsAt }] = [draft, timesOf(draft)];
+  const typedDuration = isTime(fields.end) ? "" : fields.end;
   const seconds = endsAt ? (Date.parse(endsAt) - from) / 1000 : 0;
   return (
     <>
@@ -94,8 +97,8 @@ function Times({ draft, set }: { draft: Draft; set: (changes: Partial<Fields>) =
           type="datetime-local"
           label="End"
           description={`In the time zone ${Intl.DateTimeFormat().resolvedOptions().timeZone}`}
-          value={fields.duration && endsAt ? localTime(endsAt) : fields.end}
-          onChange={(event) => set({ end: event.target.value, duration: "" })}
+          value={isTime(fields.end) ? fields.end : endsAt ? localTime(endsAt) : ""}
+          onChange={(event) => set({ end: event.target.value })}
         />
       </SimpleGrid>
       <Group gap={6} align="start">
@@ -103,12 +106,12 @@ function Times({ draft, set }: { draft: Draft; set: (changes: Partial<Fields>) =
           label="Duration"
           w={130}
           placeholder={seconds > 0 ? formatRoughly(seconds) : undefined}
-          value={fields.duration}
-          error={fields.duration !== "" && !endsAt && DURATION_HINT}
-          onChange={(event) => set({ duration: event.target.value, end: "" })}
+          value={typedDuration}
+          error={typedDuration !== "" && !endsAt && DURATION_HINT}
+          onChange={(event) => set({ end: event.target.value })}
         />
         {DURATIONS.map((duration) => (
-          <Button key={duration} size="compact-xs" variant="light" mt={32} onClick={() => set({ duration, end: "" })}>
+          <Button key={duration} size="compact-xs" variant="light" mt={32} onClick={() => set({ end: duration })}>
             {duration}
           </Button>
         ))}

@@ -12,6 +12,7 @@ import { MatcherFilter, StateFilter, useSearch } from "./Filters";
 import { usePaged } from "./GroupList";
 import { formatMatcher, formatMatchers, hasWords, valueTest, type Search } from "./matchers";
 import { extendSilence, silenceState, useSilences } from "./silence";
+import { openNewSilence } from "./SilenceDialog";
 import { SilenceSummary } from "./SilenceSummary";
 import { useClock } from "./time";
 import { REFRESH_MS, type Alert, type Matcher, type Silence } from "./types";
@@ -55,7 +56,7 @@ export function Silences() {
       <Group justify="space-between" gap="xs">
         {silences.data && <StateFilter total={found.length} counts={STATES.map((one) => [one, inState(one).length])} />}
         {may("aps:PutAlertManagerSilences") && (
-          <Button size="xs" ml="auto" onClick={() => setParams({ new: "1" })}>
+          <Button size="xs" ml="auto" onClick={() => openNewSilence()}>
             New silence
           </Button>
         )}
@@ -100,7 +101,7 @@ function Row({ silence, silenced }: { silence: Silence; silenced?: number }) {
           </Button>
         )}
         {mayChange && !isExpired && (
-          <ActionDialog label="Extend" title="Extend this silence" action={(field) => extendSilence(base, id, field("duration"))}>
+          <ActionDialog label="Extend" title="Extend this silence" action={(field) => extendSilence(base, silence, field("duration"))}>
             <SilenceSummary silence={silence} />
             <TextInput data-autofocus name="duration" label="Extend by" required defaultValue="2h" />
           </ActionDialog>

@@ -41,7 +41,7 @@ function Test({ receiver }: { receiver: string }) {
   const test = useChange(() => fetchJson<Report>(`${base}/alertmanager/api/v2/receivers/test`, { method: "POST", params: { receiver } }));
   return (
     <Stack gap={4} align="start" aria-live="polite">
-      <Button size="compact-xs" variant="subtle" loading={test.isPending} onClick={() => test.mutate()}>
+      <Button size="compact-xs" variant="subtle" loading={test.isPending} onClick={({ detail: clicks }) => clicks < 2 && test.run()}>
         Send test notification
       </Button>
       <Failure error={test.error} />

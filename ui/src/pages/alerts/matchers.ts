@@ -50,9 +50,13 @@ function parse(text: string, pattern: RegExp): Search | undefined {
 /** Parses a filter such as `disk team=db, job=~"node.*"`. Returns undefined if it is invalid. */
 export const parseSearch = (text: string) => parse(text, SEARCH_ITEM);
 
-/** Parses a list such as `a="b", c=~"d.*"`. As in amtool, a bare word is the alert's name. Returns undefined if it is empty or invalid. */
+/**
+ * Parses a list such as `a="b", c=~"d.*"`. As in amtool, a bare word is the alert's name. As in a filter, spaces can separate
+ * matchers. Returns undefined if it is empty or invalid.
+ */
 export function parseMatchers(text: string): Matcher[] | undefined {
-  const { words = [], matchers = [] } = parse(text, LIST_ITEM) ?? {};
+  const search = parseSearch(text);
+  const { words = [], matchers = [] } = (search?.words.length === 0 ? search : (parse(text, LIST_ITEM) ?? search)) ?? {};
   const all = [...words.map((word) => equality("alertname", word)), ...matchers];
   return all.length > 0 && words.length <= 1 ? all : undefined;
 }

@@ -1,9 +1,10 @@
-import { path, send } from "../../api/client";
+import { fetchData, fetchJson, path, send } from "../../api/client";
 import { readStored } from "../../api/editing";
 import { useJson } from "../../api/hooks";
-import { useSession } from "../../app/session";
+import { useSession, type Session } from "../../app/session";
 import { parseDuration } from "../../lib/format";
-import { REFRESH_MS, type Silence } from "./types";
+import { equality, formatMatcher, formatMatchers, labelsTest, parseMatchers } from "./matchers";
+import { REFRESH_MS, type Alert, type RuleGroup, type Silence } from "./types";
 
 /** RFC 3339 has four digits for the year. */
 const TIME_MAX = Date.UTC(9999, 11, 31);
@@ -36,13 +37,34 @@ export function after(timeMs: number, duration: string): string | undefined {
 
 export const DURATION_HINT = "Write a duration such as 30m, 2h or 1d.";
 
-/** Moves the current end of a silence, and keeps whatever else has been changed since the list was read. */
-export async function extendSilence(base: string, id: string, duration: string): Promise<Response> {
-  const { value: current, etag } = await readSilence(base, id);
-  const endsAt = after(Date.parse(current.endsAt), duration);
+/** Moves the end that the user has seen, so a repetition does not move it again. It keeps what else has been changed since. */
+export async function extendSilence(base: string, shown: Silence, duration: string) {
+  const { value: current, etag } = await readSilence(base, shown.id);
+  const endsAt = after(Date.parse(shown.endsAt), duration);
   if (!endsAt) throw new Error(DURATION_HINT);
   if (current.status.state === "expired") throw new Error("This silence has expired. Recreate it.");
-  return writeSilence(base, { ...current, endsAt }, etag ? { "If-Match": etag } : {});
+  if (Date.parse(current.endsAt) < Date.parse(endsAt)) await writeSilence(base, { ...current, endsAt }, etag ? { "If-Match": etag } : {});
+}
+
+/** The labels of an alert also match the alerts that have more labels. Adds a matcher such as `shard=""` for each of those labels. */
+export async function narrowed({ base, may }: Session, text: string): Promise<string> {
+  const matchers = parseMatchers(text) ?? [];
+  const params = { filter: matchers.map(formatMatcher), "rule_name[]": matchers.find(({ name }) => name === "alertname")?.value };
+  const [sent, rules] = await Promise.all([
+    may("aps:ListAlertManagerAlerts") ? fetchJson<Alert[]>(`${base}/alertmanager/api/v2/alerts`, { params }) : [],
+    may("aps:ListRules") ? fetchData<{ groups: RuleGroup[] }>(`${base}/api/v1/rules`, { params }) : { groups: [] },
+  ]);
+  // Alertmanager's copy of an alert of a rule can have external labels, which must not be excluded.
+  const isSent = sent.some(({ labels }) => Object.keys(labels).length === matchers.length);
+  const alerts = [...(isSent ? sent : []), ...rules.groups.flatMap((group) => group.rules).flatMap((rule) => rule.alerts ?? [])];
+  const names = new Set(
+    alerts
+      .map(({ labels }) => labels)
+      .filter(labelsTest(matchers))
+      .flatMap(Object.keys),
+  );
+  for (const { name } of matchers) names.delete(name);
+  return formatMatchers([...matchers, ...[...names].sort().map((name) => equality(name, ""))]);
 }
 
 /** The API calls a scheduled silence pending, which means something else for alerts. */

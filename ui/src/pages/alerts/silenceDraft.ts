@@ -1,12 +1,11 @@
-import { mergeFields } from "../../api/editing";
 import { serverNowMs } from "../../lib/clock";
 import { formatTime } from "../../lib/format";
 import { formatMatchers, MATCHERS_HINT, parseMatchers } from "./matchers";
 import { after, DURATION_HINT, silenceState, type PostedSilence } from "./silence";
 import type { Silence } from "./types";
 
-/** The fields of the form. Times are local. An empty start means now, and a duration takes the place of the end. */
-export type Fields = Record<"matchers" | "start" | "duration" | "end" | "author" | "comment", string>;
+/** The fields of the form. Times are local. An empty start means now, and the end is a time or a duration. */
+export type Fields = Record<"matchers" | "start" | "end" | "author" | "comment", string>;
 
 export interface Draft {
   fields: Fields;
@@ -17,12 +16,13 @@ export interface Draft {
 /** Formats a time for an input of the type `datetime-local`. */
 export const localTime = (time: string) => formatTime(time).slice(0, -3).replace(" ", "T");
 
-export const NEW_TIMES = { start: "", duration: "2h", end: "" };
+export const NEW_TIMES = { start: "", end: "2h" };
+
+export const isTime = (text: string) => /^\d{4,}-/.test(text);
 
 export const fieldsOf = ({ matchers, startsAt, endsAt, createdBy, comment }: Silence): Fields => ({
   matchers: formatMatchers(matchers),
   start: localTime(startsAt),
-  duration: "",
   end: localTime(endsAt),
   author: createdBy,
   comment,
@@ -35,11 +35,6 @@ export function printDraft({ fields, source }: Draft): string {
     .join("\n");
 }
 
-export const mergeDrafts = (mine: Draft, base: Draft, stored: Draft): Draft => ({
-  ...stored,
-  fields: mergeFields(mine.fields, base.fields, stored.fields),
-});
-
 /** The form has no seconds, and a local time can be ambiguous. A time that is not changed therefore keeps its stored value. */
 function timeOf(text: string, stored?: string): string | undefined {
   if (stored && text === localTime(stored)) return stored;
@@ -47,11 +42,11 @@ function timeOf(text: string, stored?: string): string | undefined {
 }
 
 /** Returns the start and end, where they are valid. A duration counts from the start, or from now if that is later. */
-export function timesOf({ fields: { start, duration, end }, source }: Draft) {
+export function timesOf({ fields: { start, end }, source }: Draft) {
   // The node moves a start in the past to its own time. The browser's time could be ahead and delay the silence.
   const startsAt = start ? timeOf(start, source?.startsAt) : new Date(0).toISOString();
   const from = Math.max(serverNowMs(), Date.parse(startsAt ?? ""));
-  return { startsAt, from, endsAt: duration ? after(from, duration) : timeOf(end, source?.endsAt) };
+  return { startsAt, from, endsAt: isTime(end) ? timeOf(end, source?.endsAt) : after(from, end) };
 }
 
 /** Throws an error that names the first invalid field. */

@@ -1,8 +1,8 @@
 import { Group, SimpleGrid, Text } from "@mantine/core";
 import { useData } from "../../api/hooks";
 import { useSession } from "../../app/session";
+import { Snapshot } from "../../components/Freshness";
 import { Link } from "../../components/Link";
-import { Loaded } from "../../components/Loaded";
 import { Stat } from "../../components/Section";
 import { formatCount, formatSeries } from "../../lib/format";
 import { pageHref, useParam } from "../../lib/url";
@@ -43,9 +43,9 @@ export default function CardinalityPage() {
 
 function Overview() {
   const { base } = useSession();
-  const status = useData<TsdbStatus>(`${base}/api/v1/status/tsdb`, { params: { limit: TOP_LIMIT } });
+  const status = useData<TsdbStatus>(`${base}/api/v1/status/tsdb`, { params: { limit: TOP_LIMIT }, refreshMs: false });
   return (
-    <Loaded query={status}>
+    <Snapshot query={status}>
       {({ headStats, seriesCountByMetricName, labelValueCountByLabelName, seriesCountByLabelValuePair }) => (
         <>
           <SimpleGrid cols={2}>
@@ -74,6 +74,6 @@ function Overview() {
           />
         </>
       )}
-    </Loaded>
+    </Snapshot>
   );
 }

@@ -1,4 +1,4 @@
-import { Alert, Button, Group, Modal, Stack, Text, TextInput } from "@mantine/core";
+import { Alert, Badge, Button, Group, Modal, Stack, Text, TextInput } from "@mantine/core";
 import { useDebouncedValue, useDisclosure } from "@mantine/hooks";
 import { useQuery } from "@tanstack/react-query";
 import { useState } from "react";
@@ -10,7 +10,7 @@ import { formatCount } from "../../lib/format";
 import { setParams, useParam } from "../../lib/url";
 import { ReaderTable } from "../cost/Readers";
 import type { Reader } from "../cost/types";
-import { dropGrowth, editRules, type RelabelRule } from "./rules";
+import { dropGrowth, editRules, isCovered, useIngestRules, type RelabelRule } from "./rules";
 
 const OUTCOMES = ["dropped", "changed", "merged", "refused"] as const;
 type Outcome = (typeof OUTCOMES)[number];
@@ -25,11 +25,16 @@ function describe(example: Example): string {
 
 export function DropRule({ name, draft }: { name: string; draft: RelabelRule }) {
   const [isOpen, { open, close }] = useDisclosure();
+  const isDropped = isCovered(draft, useIngestRules().data?.write_relabel_configs);
   return (
     <>
-      <Button size="compact-xs" variant="subtle" aria-label={`Drop ${name}`} onClick={open}>
-        Drop…
-      </Button>
+      {isDropped ? (
+        <Badge color="gray">dropped</Badge>
+      ) : (
+        <Button size="compact-xs" variant="subtle" aria-label={`Drop ${name}`} onClick={open}>
+          Drop…
+        </Button>
+      )}
       <DraftDialog isOpen={isOpen} draft={draft} close={close} />
     </>
   );
@@ -61,10 +66,11 @@ function Draft({ draft, close }: { draft: RelabelRule; close: () => void }) {
   const dryRun = useQuery({
     queryKey: ["dry-run", base, rule],
     queryFn: ({ signal }) =>
-      fetchData<DryRun>(`${base}/ingest-rules/dry-run?readers=true`, { json: { write_relabel_configs: [rule] }, signal }),
+      fetchData<DryRun>(`${base}/ingest-rules/dry-run`, { params: { readers: "true" }, json: { write_relabel_configs: [rule] }, signal }),
     gcTime: 0,
   });
-  const apply = useChange(() => editRules(base, (rules) => [...rules, rule]), close);
+  const isInForce = isCovered(rule, useIngestRules().data?.write_relabel_configs);
+  const apply = useChange(() => editRules(base, (rules) => (isCovered(rule, rules) ? rules : [...rules, rule])));
   return (
     <Stack gap="sm">
       <TextInput
@@ -73,14 +79,23 @@ function Draft({ draft, close }: { draft: RelabelRule; close: () => void }) {
         value={regex}
         onChange={(event) => setRegex(event.target.value)}
       />
-      <Loaded query={dryRun}>{(result) => <Outcomes result={result} />}</Loaded>
+      {isInForce ? (
+        <Alert role="note">An ingest rule already drops this.</Alert>
+      ) : (
+        <Loaded query={dryRun}>{(result) => <Outcomes result={result} />}</Loaded>
+      )}
       <Failure error={apply.error} />
       <Group justify="end">
         <Button variant="default" onClick={close}>
           Back
         </Button>
         {may("aps:PutIngestRules") && (
-          <Button color="red" disabled={!dryRun.isSuccess || tried !== regex} loading={apply.isPending} onClick={() => apply.mutate()}>
+          <Button
+            color="red"
+            disabled={isInForce || !dryRun.isSuccess || tried !== regex}
+            loading={apply.isPending}
+            onClick={() => apply.run(undefined, close)}
+          >
             Apply rule
           </Button>
         )}

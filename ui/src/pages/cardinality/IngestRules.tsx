@@ -1,18 +1,18 @@
-import { useData } from "../../api/hooks";
 import { useSession } from "../../app/session";
 import { ActionDialog } from "../../components/ActionDialog";
 import { DataTable } from "../../components/DataTable";
 import { Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
-import { editRules, isFromCostPlan, type IngestRuleSet, type RelabelRule } from "./rules";
+import { editRules, isFromCostPlan, useIngestRules, type RelabelRule } from "./rules";
 
 export function IngestRules() {
   const { base, may } = useSession();
-  const rules = useData<IngestRuleSet>(`${base}/ingest-rules`, { enabled: may("aps:GetIngestRules") });
+  const rules = useIngestRules();
   if (!may("aps:GetIngestRules")) return null;
   const remove = (rule: RelabelRule, index: number) =>
     editRules(base, (current) => {
-      if (JSON.stringify(current[index]) !== JSON.stringify(rule)) throw new Error("The rules have changed. Reload the page.");
+      if (JSON.stringify(current[index]) !== JSON.stringify(rule))
+        throw new Error("The rules have changed. Close this dialog and look at them again.");
       return current.toSpliced(index, 1);
     });
   return (

@@ -1,4 +1,7 @@
 import { ApiError, send } from "../../api/client";
+import { useData } from "../../api/hooks";
+import { useSession } from "../../app/session";
+import { attempt } from "../../lib/attempt";
 import type { Labels } from "../../lib/format";
 
 export interface RelabelRule {
@@ -34,11 +37,28 @@ export function dropGrowth(metric: string, job: string, label: string): RelabelR
 export const dropLabel = (name: string): RelabelRule | undefined =>
   name === "__name__" ? undefined : { action: "labeldrop", regex: literal(name) };
 
+export function useIngestRules() {
+  const { base, may } = useSession();
+  return useData<IngestRuleSet>(`${base}/ingest-rules`, { enabled: may("aps:GetIngestRules") });
+}
+
+/** Whether one of the rules already does what `wanted` would: it is the same, or it matches the one text that `wanted` does. */
+export function isCovered(wanted: RelabelRule, rules: RelabelRule[] = []): boolean {
+  const text = wanted.regex.replace(/\\(.)/gs, "$1");
+  const matches = (regex: string) => literal(text) === wanted.regex && attempt(() => new RegExp(`^(?:${regex})$`, "s").test(text)) === true;
+  return rules.some(
+    ({ action, source_labels = [], regex }) =>
+      action === wanted.action &&
+      source_labels.join() === (wanted.source_labels ?? []).join() &&
+      (regex === wanted.regex || matches(regex)),
+  );
+}
+
 const ATTEMPTS_MAX = 5;
 
 /** Edits the newest version of the rules, and keeps their other settings. Starts again if somebody changes them meanwhile. */
 export async function editRules(base: string, edit: (rules: RelabelRule[]) => RelabelRule[]) {
-  for (let attempt = 1; ; attempt++) {
+  for (let count = 1; ; count++) {
     const response = await send(`${base}/ingest-rules`);
     const { data } = (await response.json()) as { data: IngestRuleSet };
     // A proxy may remove the tag.
@@ -48,7 +68,7 @@ export async function editRules(base: string, edit: (rules: RelabelRule[]) => Re
       await send(`${base}/ingest-rules`, { method: "PUT", json, headers: tag === null ? {} : { "If-Match": tag } });
       return;
     } catch (error) {
-      if (!(error instanceof ApiError && error.status === 412) || attempt === ATTEMPTS_MAX) throw error;
+      if (!(error instanceof ApiError && error.status === 412) || count === ATTEMPTS_MAX) throw error;
     }
   }
 }

@@ -5,6 +5,7 @@ import { useData } from "../../api/hooks";
 import { useSession } from "../../app/session";
 import { ActionDialog } from "../../components/ActionDialog";
 import { DataTable } from "../../components/DataTable";
+import { Snapshot } from "../../components/Freshness";
 import { Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
 import { formatBytes, formatTime } from "../../lib/format";
@@ -114,14 +115,15 @@ export function Backups() {
           />
         )}
       </Loaded>
-      {isListed && <StoredBackups />}
+      {isListed && <StoredBackups key={JSON.stringify(jobs.data?.map(({ started, state }) => [started, state]))} />}
     </Section>
   );
 }
 
+/** The list is read again whenever a job changes its state. */
 function StoredBackups() {
   return (
-    <Loaded query={useData<Backup[]>("cluster/backups")}>
+    <Snapshot query={useData<Backup[]>("cluster/backups", { refreshMs: false })}>
       {(rows) => (
         <DataTable
           rows={rows.toReversed()}
@@ -136,6 +138,6 @@ function StoredBackups() {
           ]}
         />
       )}
-    </Loaded>
+    </Snapshot>
   );
 }

@@ -1,11 +1,13 @@
 import { path, send } from "../../api/client";
-import { CLUSTER_REFRESH_MS, type Node } from "../../api/cluster";
+import { CLUSTER_REFRESH_MS, useWorkspaceShards, type Node } from "../../api/cluster";
 import { useData } from "../../api/hooks";
+import { useAliases } from "../../app/aliases";
 import { useSession } from "../../app/session";
 import { ActionDialog } from "../../components/ActionDialog";
 import { DataTable } from "../../components/DataTable";
 import { Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
+import { serverNowMs } from "../../lib/clock";
 import { formatTime, plural } from "../../lib/format";
 
 type Operator =
@@ -37,33 +39,48 @@ function describe(operator: Operator, nodes: Node[]): { text: string; cancel?: s
 export function Changes({ nodes }: { nodes: Node[] }) {
   const { may } = useSession();
   const operators = useData<Operator[]>("cluster/operators", { refreshMs: CLUSTER_REFRESH_MS });
+  const [workspaces, withAliases] = [useWorkspaceShards(), useAliases()];
+  // The shards have agreed on these, so they are no longer operators.
+  const scheduled = (workspaces.data ?? []).flatMap(({ id, generations }) =>
+    generations
+      .filter(({ from_ms }) => from_ms > serverNowMs())
+      .map(({ from_ms, shards }) => ({
+        text: `Scaling ${id} to ${plural(shards.length, "shard")} at ${formatTime(from_ms)}`,
+        cancel: undefined,
+      })),
+  );
+  const isRunning = (operator: Operator) => operator.kind !== "drain" || operator.replicas > 0;
   return (
     <Section title="Changes in progress">
       <Loaded query={operators}>
         {(rows) => (
-          <DataTable
-            rows={rows.map((operator) => describe(operator, nodes))}
-            rowKey={({ text, cancel }) => cancel ?? text}
-            empty="Nothing is being moved, drained or scaled."
-            columns={[
-              { title: "Change", cell: ({ text }) => text },
-              may("flotilla:ChangeCluster") && {
-                title: "",
-                isNumeric: true,
-                cell: ({ text, cancel }) =>
-                  cancel && (
-                    <ActionDialog
-                      label="Cancel change"
-                      title="Cancel this change?"
-                      isDangerous
-                      action={() => send(cancel, { method: "POST" })}
-                    >
-                      {text}
-                    </ActionDialog>
-                  ),
-              },
-            ]}
-          />
+          <Loaded query={workspaces}>
+            {() => (
+              <DataTable
+                rows={[...rows.filter(isRunning).map((operator) => describe(operator, nodes)), ...scheduled]}
+                rowKey={({ text, cancel }) => cancel ?? text}
+                empty="Nothing is being moved, drained or scaled."
+                columns={[
+                  { title: "Change", cell: ({ text }) => withAliases(text) },
+                  may("flotilla:ChangeCluster") && {
+                    title: "",
+                    isNumeric: true,
+                    cell: ({ text, cancel }) =>
+                      cancel && (
+                        <ActionDialog
+                          label="Cancel change"
+                          title="Cancel this change?"
+                          isDangerous
+                          action={() => send(cancel, { method: "POST" })}
+                        >
+                          {text}
+                        </ActionDialog>
+                      ),
+                  },
+                ]}
+              />
+            )}
+          </Loaded>
         )}
       </Loaded>
     </Section>

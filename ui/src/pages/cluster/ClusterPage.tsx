@@ -9,12 +9,12 @@ import { Shards } from "./Shards";
 
 export default function ClusterPage() {
   const { may } = useSession();
-  const nodes = useNodes(may("flotilla:ReadCluster")).data;
+  const nodes = useNodes(may("flotilla:ReadCluster")).data ?? [];
   return (
     <>
-      {nodes && (
+      {may("flotilla:ReadCluster") && (
         <>
-          <Nodes nodes={nodes} />
+          <Nodes />
           <Shards nodes={nodes} />
           <Changes nodes={nodes} />
           <ColdTier />

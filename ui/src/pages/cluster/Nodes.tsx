@@ -1,9 +1,10 @@
 import { Badge } from "@mantine/core";
 import { send } from "../../api/client";
-import type { Node } from "../../api/cluster";
+import { useNodes, type Node } from "../../api/cluster";
 import { useSession } from "../../app/session";
 import { ActionDialog } from "../../components/ActionDialog";
 import { DataTable } from "../../components/DataTable";
+import { Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
 import { formatBytes, plural } from "../../lib/format";
 
@@ -14,36 +15,53 @@ function State({ node }: { node: Node }) {
   return <Badge color={color}>{state.replace("silent", "unreachable") + (isShortOfRoom ? ", low on disk" : "")}</Badge>;
 }
 
-function Drain({ node }: { node: Node }) {
-  const isDraining = node.state.includes("drain");
+const isLeaving = ({ state }: Node) => state.includes("drain");
+
+/** A shard has three replicas, on different nodes. */
+function effectOfDrain(node: Node, nodes: Node[]): string {
+  const others = nodes.filter((other) => other !== node && !isLeaving(other));
+  const down = others.filter(({ state }) => state === "silent").map(({ name }) => name);
+  const wait = down.length > 0 ? ` The drain may wait for ${down.join(" and ")}, which cannot be reached.` : "";
+  if (others.length === 0) return "No other node can take its replicas, so it cannot be drained.";
+  if (others.length >= 3) return `Its ${plural(node.replicas, "replica")} will move to other nodes.${wait}`;
+  const rest = `Only ${plural(others.length, "node")} will hold data, and the cluster will stop if ${others.length > 1 ? "either" : "it"} fails.`;
+  return `Its replicas will be removed, and the cluster will have no redundancy. ${rest} To keep three replicas, add a node first.${wait}`;
+}
+
+function Drain({ node, nodes }: { node: Node; nodes: Node[] }) {
+  const isDraining = isLeaving(node);
   const action = () => send(`cluster/nodes/${node.id}/drain`, { method: "POST", params: { cancel: isDraining ? "true" : undefined } });
   const label = isDraining ? "Cancel drain" : "Drain";
   return (
     <ActionDialog label={label} title={`${label}: ${node.name}`} isDangerous={!isDraining} action={action}>
-      {isDraining ? "The node can receive replicas again." : `Its ${plural(node.replicas, "replica")} will move to other nodes.`}
+      {isDraining ? "The node can receive replicas again." : effectOfDrain(node, nodes)}
     </ActionDialog>
   );
 }
 
-export function Nodes({ nodes }: { nodes: Node[] }) {
+export function Nodes() {
   const { may } = useSession();
   return (
     <Section title="Nodes">
-      <DataTable
-        rows={nodes}
-        rowKey={(node) => node.id}
-        minWidth={600}
-        empty="The cluster has no nodes."
-        columns={[
-          { title: "Node", cell: (node) => node.name },
-          { title: "State", cell: (node) => <State node={node} /> },
-          { title: "Address", cell: (node) => node.httpAddress },
-          nodes.some((node) => node.zone) && { title: "Zone", cell: (node) => node.zone },
-          { title: "Replicas", isNumeric: true, cell: (node) => node.replicas },
-          { title: "Free disk", isNumeric: true, cell: (node) => (node.freeBytes === null ? "–" : formatBytes(node.freeBytes)) },
-          may("flotilla:ChangeCluster") && { title: "", isNumeric: true, cell: (node) => <Drain node={node} /> },
-        ]}
-      />
+      <Loaded query={useNodes()}>
+        {(nodes) => (
+          <DataTable
+            rows={nodes}
+            rowKey={(node) => node.id}
+            minWidth={600}
+            empty="The cluster has no nodes."
+            columns={[
+              { title: "Node", cell: (node) => node.name },
+              { title: "State", cell: (node) => <State node={node} /> },
+              { title: "Address", cell: (node) => node.httpAddress },
+              nodes.some((node) => node.zone) && { title: "Zone", cell: (node) => node.zone },
+              { title: "Replicas", isNumeric: true, cell: (node) => node.replicas },
+              { title: "Free disk", isNumeric: true, cell: (node) => (node.freeBytes === null ? "–" : formatBytes(node.freeBytes)) },
+              may("flotilla:ChangeCluster") && { title: "", isNumeric: true, cell: (node) => <Drain node={node} nodes={nodes} /> },
+            ]}
+          />
+        )}
+      </Loaded>
     </Section>
   );
 }

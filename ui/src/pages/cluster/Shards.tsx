@@ -1,6 +1,6 @@
 import { Badge, Group, NativeSelect, Text, TextInput } from "@mantine/core";
 import { path, send } from "../../api/client";
-import { CLUSTER_REFRESH_MS, type Node, type Shard } from "../../api/cluster";
+import { CLUSTER_REFRESH_MS, useWorkspaceShards, type Node, type Shard } from "../../api/cluster";
 import { useData } from "../../api/hooks";
 import { useInstant } from "../../api/prometheus";
 import { useSession } from "../../app/session";
@@ -52,12 +52,12 @@ function Move({ shard, nodes }: { shard: Shard; nodes: Node[] }) {
 
 function Scale() {
   const { workspace } = useSession();
-  const shards = useData<{ id: string; shards: number }[]>("cluster/workspaces").data?.find(({ id }) => id === workspace)?.shards;
+  const shards = useWorkspaceShards().data?.find(({ id }) => id === workspace)?.shards;
   const action = (field: Fields) =>
     send(path`cluster/workspaces/${workspace}/scale`, { method: "POST", params: { shards: field("shards") } });
   return (
     <ActionDialog label="Scale workspace" title={`Scale workspace ${workspace}`} confirm="Scale" action={action}>
-      New samples are spread over the new number of shards. Stored samples stay where they are.
+      New samples are spread over the new number of shards after a delay, by default 15 minutes. Stored samples stay where they are.
       <TextInput data-autofocus name="shards" label="Shards" type="number" min={1} required defaultValue={shards} />
     </ActionDialog>
   );

@@ -5,7 +5,7 @@ import { Link } from "../../components/Link";
 import { Section } from "../../components/Section";
 import { formatBytes, formatCount, formatSeries, plural } from "../../lib/format";
 import { pageHref, setParams, useParam } from "../../lib/url";
-import { formatLabels, ReaderTable } from "./Readers";
+import { formatLabels, ReaderTable, SOURCES } from "./Readers";
 import type { Metric, Source, State } from "./types";
 
 const COLORS: Record<State, string> = { used: "green", unused: "orange", unknown: "gray" };
@@ -25,13 +25,8 @@ const orDash = (value: number | null, format: (value: number) => string) => (val
 
 function summarize({ readers }: Metric): string {
   const count = (source: Source) => readers.filter((reader) => reader.source === source).length;
-  const parts = [
-    count("query") > 0 && "queries",
-    count("rule") > 0 && plural(count("rule"), "rule"),
-    count("dashboard") > 0 && plural(count("dashboard"), "dashboard"),
-    count("keep") > 0 && "keep list",
-  ];
-  return parts.filter(Boolean).join(", ");
+  const describe = (source: Source, name: string) => (source === "query" || source === "keep" ? name : plural(count(source), name));
+  return [...new Set(readers.map(({ source }) => source))].map((source) => describe(source, SOURCES[source].toLowerCase())).join(", ");
 }
 
 function NameCell({ metric: { name, isRecorded, isDropped } }: { metric: Metric }) {

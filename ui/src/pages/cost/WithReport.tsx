@@ -2,7 +2,7 @@ import { useQuery } from "@tanstack/react-query";
 import type { ReactNode } from "react";
 import { fetchData } from "../../api/client";
 import { useSession } from "../../app/session";
-import { Loaded } from "../../components/Loaded";
+import { Snapshot } from "../../components/Freshness";
 import type { Report } from "./types";
 
 /** Loads the report with all metrics. It is expensive, so the tabs share it for a minute. */
@@ -13,5 +13,5 @@ export function WithReport({ children }: { children: (report: Report) => ReactNo
     queryFn: ({ signal }) => fetchData<Report>(route, { params: { limit: 0 }, signal }),
     staleTime: 60_000,
   });
-  return <Loaded query={report}>{children}</Loaded>;
+  return <Snapshot query={report}>{children}</Snapshot>;
 }

@@ -1,8 +1,8 @@
 import { Alert, Badge, Button, FileButton, Group, Text } from "@mantine/core";
-import { useMutation, useQueryClient } from "@tanstack/react-query";
 import { useRef } from "react";
 import { fetchData, send } from "../../api/client";
 import { dashboardHref, dashboardRoute, useDashboards, type Summary } from "../../api/dashboards";
+import { useChange } from "../../api/hooks";
 import { useSession } from "../../app/session";
 import { ActionDialog } from "../../components/ActionDialog";
 import { DataTable } from "../../components/DataTable";
@@ -68,18 +68,13 @@ function TitleCell({ name, title, tags, viewable }: Summary) {
 
 export function Dashboards({ search = "" }: { search?: string }) {
   const { base, may } = useSession();
-  const [client, resetInput] = [useQueryClient(), useRef<() => void>(null)];
+  const resetInput = useRef<() => void>(null);
   const dashboards = useDashboards();
-  const uploads = useMutation({
-    mutationFn: async (files: File[]) => {
-      const outcomes = [];
-      for (const file of files) outcomes.push(await upload(base, file));
-      return outcomes;
-    },
-    onSettled: () => {
-      resetInput.current?.();
-      void client.invalidateQueries();
-    },
+  const uploads = useChange(async (files: File[]) => {
+    const outcomes = [];
+    for (const file of files) outcomes.push(await upload(base, file));
+    resetInput.current?.();
+    return outcomes;
   });
   const mayChange = may("aps:PutDashboard");
   return (
@@ -88,7 +83,7 @@ export function Dashboards({ search = "" }: { search?: string }) {
       note="Export a dashboard from Grafana as JSON to view it here. The cost report counts its metrics as used. A file replaces the dashboard of the same name."
       actions={
         mayChange && (
-          <FileButton multiple accept=".json,application/json" resetRef={resetInput} onChange={(files) => uploads.mutate(files)}>
+          <FileButton multiple accept=".json,application/json" resetRef={resetInput} onChange={(files) => uploads.run(files)}>
             {(props) => (
               <Button {...props} size="xs" loading={uploads.isPending}>
                 Upload JSON files

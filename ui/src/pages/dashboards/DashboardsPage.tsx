@@ -13,7 +13,7 @@ import { Dashboards } from "./Dashboards";
 const Viewer = lazy(() => import("../../dashboard/Viewer"));
 
 function ByName({ name }: { name: string }) {
-  const stored = useData<{ dashboard: unknown }>(dashboardRoute(useSession().base, name));
+  const stored = useData<{ dashboard: unknown }>(dashboardRoute(useSession().base, name), { refreshMs: false });
   return <Loaded query={stored}>{({ dashboard }) => <Viewer key={name} name={name} json={dashboard} />}</Loaded>;
 }
 

@@ -1,14 +1,16 @@
-import { SimpleGrid } from "@mantine/core";
+import { Group, SimpleGrid, Text } from "@mantine/core";
 import { useQuery } from "@tanstack/react-query";
 import { fetchData } from "../../api/client";
 import { rangeOf } from "../../api/prometheus";
 import { useSession } from "../../app/session";
-import { Editor } from "../../components/Editor";
-import { CommitInput } from "../../components/Form";
+import { Editor, NOT_RUN } from "../../components/Editor";
+import { CommitInput, TimeInput } from "../../components/Form";
 import { Empty, Loaded } from "../../components/Loaded";
 import { Section, Stat } from "../../components/Section";
+import { useTyped } from "../../lib/draft";
 import { formatBytes, formatSeconds, parseDuration, plural } from "../../lib/format";
-import { setParams, useParam } from "../../lib/url";
+import { setParams, useParam, type Changes } from "../../lib/url";
+import { formatEnd, timesOfPanel } from "../query/panels";
 import { PlanTree, type Plan } from "./PlanTree";
 import { Timeline, type ShardRun } from "./Timeline";
 
@@ -25,27 +27,62 @@ interface Explanation {
 export default function ExplainPage() {
   const { base } = useSession();
   const [query, range] = [useParam("query"), useParam("range")];
-  const seconds = parseDuration(range);
+  const [seconds, stepText] = [parseDuration(range), useParam("step")];
+  const { end, step } = timesOfPanel({ range_input: range, end_input: useParam("end"), step_input: stepText });
+  const [typed, setTyped, discardTyped] = useTyped("explained query", query);
+  const change = (changes: Changes) => {
+    setParams({ query: typed, ...changes });
+    discardTyped();
+  };
   const result = useQuery({
-    queryKey: ["explain", base, query, seconds],
+    queryKey: ["explain", base, query, seconds, end, step],
+    gcTime: 0,
     enabled: query.trim() !== "",
     queryFn: async ({ signal }) => {
-      const form = { query, explain: "analyze", nocache: 1, limit: 1, ...(seconds ? rangeOf(seconds) : {}) };
+      const form = {
+        query,
+        explain: "analyze",
+        nocache: 1,
+        limit: 1,
+        ...(seconds ? { ...rangeOf(seconds, end, step), last: undefined } : { time: end }),
+      };
       return (await fetchData<{ explain: Explanation }>(`${base}/api/v1/${seconds ? "query_range" : "query"}`, { form, signal })).explain;
     },
   });
   return (
     <>
-      <Editor value={query} onRun={(text) => (text === query && text.trim() ? void result.refetch() : setParams({ query: text }))} />
-      <CommitInput
-        size="xs"
-        w={160}
-        label="Range"
-        placeholder="instant query"
-        value={range}
-        error={range && !seconds && "Use 5m, 2h, 7d"}
-        onCommit={(text) => setParams({ range: text })}
-      />
+      <Editor value={typed} onChange={setTyped} onRun={() => (typed === query && query.trim() ? void result.refetch() : change({}))} />
+      <Group gap="xs" align="end">
+        <CommitInput
+          size="xs"
+          w={160}
+          label="Range"
+          placeholder="instant query"
+          value={range}
+          error={range && !seconds && "Use 5m, 2h, 7d"}
+          onCommit={(text) => change({ range: text })}
+        />
+        <TimeInput
+          size="xs"
+          label={end === undefined ? "End (now)" : "End"}
+          seconds={end}
+          onChange={(time) => change({ end: time === undefined ? "" : formatEnd(time) })}
+        />
+        {seconds && (
+          <CommitInput
+            size="xs"
+            w={64}
+            label="Step"
+            placeholder="auto"
+            value={stepText}
+            error={stepText && !step && "Use 15s"}
+            onCommit={(text) => change({ step: text })}
+          />
+        )}
+        <Text size="xs" c="orange" role="status">
+          {result.data && typed !== query && NOT_RUN}
+        </Text>
+      </Group>
       {query.trim() ? (
         <Loaded query={result}>{(explanation) => <Report {...explanation} />}</Loaded>
       ) : (

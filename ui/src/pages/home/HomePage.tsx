@@ -1,5 +1,5 @@
 import { SimpleGrid } from "@mantine/core";
-import { lazy, Suspense } from "react";
+import { lazy, Suspense, useState } from "react";
 import { useNodes } from "../../api/cluster";
 import { useData, useJson } from "../../api/hooks";
 import { useInstant } from "../../api/prometheus";
@@ -22,11 +22,14 @@ export function HomePage() {
   const selector = `{workspace=${JSON.stringify(workspace)}}`;
   const rateQuery = `sum(rate(flotilla_ingest_samples_total${selector}[1m]))`;
   const rate = useInstant("system", rateQuery, hasSystem).data?.[0]?.value;
-  const usage = useData<Usage>(`${base}/usage`, { enabled: may("aps:GetUsage"), refreshMs: 60_000 });
+  // A newcomer watches this page for the first sample.
+  const [isEmpty, setEmpty] = useState(false);
+  const usage = useData<Usage>(`${base}/usage`, { enabled: may("aps:GetUsage"), refreshMs: isEmpty ? 2000 : 60_000 });
+  if (isEmpty !== (usage.data?.ingested_samples === 0)) setEmpty(!isEmpty);
   const free = useNodes(may("flotilla:ReadCluster")).data?.flatMap(({ freeBytes }) => freeBytes ?? []) ?? [];
   const alerts = useJson<{ status: { state: string } }[]>(`${base}/alertmanager/api/v2/alerts`, {
     enabled: may("aps:ListAlertManagerAlerts"),
-    refreshMs: 15_000,
+    refreshMs: 10_000,
   });
   const [usageError, alertsError] = [useLastError(usage), useLastError(alerts)];
   const suppressed = alerts.data?.filter(({ status }) => status.state === "suppressed").length ?? 0;
@@ -42,14 +45,14 @@ export function HomePage() {
         {may("aps:ListAlertManagerAlerts") && (
           <Stat
             label="Firing alerts"
-            value={alerts.data && <Link href={pageHref("alerts")}>{alerts.data.length}</Link>}
-            note={alerts.data && `${suppressed} of them suppressed`}
+            value={alerts.data && !alertsError ? <Link href={pageHref("alerts")}>{alerts.data.length}</Link> : null}
+            note={alerts.data && !alertsError && `${suppressed} of them suppressed`}
           />
         )}
       </SimpleGrid>
-      {usage.data?.ingested_samples === 0 && <FirstSamples />}
+      {isEmpty && <FirstSamples />}
       <DashboardLinks />
-      {hasSystem && usage.data?.ingested_samples !== 0 && (
+      {hasSystem && !isEmpty && (
         <Suspense fallback={<Loading />}>
           <SimpleGrid cols={{ base: 1, md: 2 }}>
             <Trend title="Samples per second" query={rateQuery} />

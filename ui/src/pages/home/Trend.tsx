@@ -1,5 +1,5 @@
 import { useQuery } from "@tanstack/react-query";
-import { rangeOf, runQuery } from "../../api/prometheus";
+import { rangeOf, runRange } from "../../api/prometheus";
 import { Link } from "../../components/Link";
 import { Empty, Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
@@ -12,7 +12,7 @@ export default function Trend({ title, query }: { title: string; query: string }
     queryKey: ["trend", query],
     queryFn: async ({ signal }) => {
       const range = rangeOf(3600);
-      return { range, ...(await runQuery("system", { query, ...range }, 10, signal)) };
+      return { range, ...(await runRange("system", query, range, 10, signal)) };
     },
     refetchInterval: 15_000,
   });

@@ -1,8 +1,8 @@
-import { Button, Checkbox, Group, Menu, NativeSelect, SegmentedControl, TextInput } from "@mantine/core";
+import { Button, Checkbox, Group, Menu, NativeSelect, SegmentedControl } from "@mantine/core";
 import { useSession } from "../../app/session";
-import { CommitInput } from "../../components/Form";
+import { CommitInput, TimeInput } from "../../components/Form";
 import { UNIT_LABELS } from "../../graph/units";
-import { formatDuration, formatTime, parseDuration } from "../../lib/format";
+import { formatDuration, parseDuration } from "../../lib/format";
 import { formatEnd, timesOfPanel, viewOf, type Panel } from "./panels";
 
 const VIEWS = ["Graph", "Heatmap", "Table"].map((label) => ({ label, value: label.toLowerCase() }));
@@ -12,7 +12,6 @@ const UNITS = [{ value: "", label: "auto" }, ...Object.entries(UNIT_LABELS).map(
 export function Controls({ panel, onChange }: { panel: Panel; onChange: (changes: Partial<Panel>) => void }) {
   const { may } = useSession();
   const [view, { seconds, end, step }] = [viewOf(panel), timesOfPanel(panel)];
-  const setEnd = (local: string) => onChange({ end_input: Number.isNaN(Date.parse(local)) ? "" : formatEnd(Date.parse(local) / 1000) });
   const toggle = (label: string, option: "stacked" | "log" | "show_exemplars") => (
     <Checkbox
       size="xs"
@@ -53,13 +52,11 @@ export function Controls({ panel, onChange }: { panel: Panel; onChange: (changes
           onCommit={(range_input) => onChange({ range_input })}
         />
       )}
-      <TextInput
+      <TimeInput
         size="xs"
-        type="datetime-local"
-        step={1}
         label={`${view === "table" ? "Time" : "End"}${end === undefined ? " (now)" : ""}`}
-        value={end === undefined ? "" : formatTime(end * 1000).replace(" ", "T")}
-        onChange={(event) => setEnd(event.target.value)}
+        seconds={end}
+        onChange={(time) => onChange({ end_input: time === undefined ? "" : formatEnd(time) })}
       />
       {view !== "table" && (
         <>

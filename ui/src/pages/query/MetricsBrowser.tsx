@@ -30,9 +30,10 @@ export function MetricsBrowser({ onSelect }: { onSelect: OnSelect }) {
 function MetricList({ onSelect }: { onSelect: OnSelect }) {
   const { base, may } = useSession();
   const [search, setSearch] = useState("");
-  const names = useData<string[]>(`${base}/api/v1/label/__name__/values`);
+  const names = useData<string[]>(`${base}/api/v1/label/__name__/values`, { refreshMs: false });
   const metadata = useData<Record<string, { type: string; help: string }[]>>(`${base}/api/v1/metadata`, {
     enabled: may("aps:GetMetricMetadata"),
+    refreshMs: false,
   }).data;
   const describe = (name: string) => ({ name, ...(metadata?.[name] ?? metadata?.[name.replace(/_(bucket|count|sum|total)$/, "")])?.[0] });
   const words = search.toLowerCase().split(" ");

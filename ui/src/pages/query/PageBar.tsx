@@ -1,7 +1,7 @@
 import { Badge, Button, Checkbox, Group, Modal, Stack, Text, TextInput, Title } from "@mantine/core";
 import { useDisclosure } from "@mantine/hooks";
 import { useState } from "react";
-import { ApiError } from "../../api/client";
+import { ApiError, preconditionOf } from "../../api/client";
 import { useSession } from "../../app/session";
 import { ActionDialog, type Fields } from "../../components/ActionDialog";
 import { Link } from "../../components/Link";
@@ -52,7 +52,7 @@ export function PageBar({ page, name, etag, isEdited, isGrid, onChange }: Props)
       )}
       {!restrictedActions.includes("aps:QueryMetrics") && <OpenDialog />}
       {page && !isGrid && may("aps:PutRulerConfig") && normalized(page).panels.length > 0 && (
-        <SaveDialog page={page} name={name} etag={etag} />
+        <SaveDialog page={page} name={name} etag={etag} onOpen={() => isEdited && onChange(page)} />
       )}
       {page && name && may("aps:DeleteRulerConfig") && (
         <ActionDialog
@@ -69,37 +69,50 @@ export function PageBar({ page, name, etag, isEdited, isGrid, onChange }: Props)
   );
 }
 
-function SaveDialog({ page, name, etag }: { page: Page; name: string; etag: string }) {
+/** The page `target` is not the one that the user has opened. */
+class PageConflict extends Error {
+  constructor(
+    cause: string,
+    readonly target: string,
+  ) {
+    super(`${cause} Choose another name, or overwrite it.`);
+  }
+}
+
+function SaveDialog({ page, name, etag, onOpen }: { page: Page; name: string; etag: string; onOpen: () => void }) {
   const { save } = usePageChanges();
-  const [conflict, setConflict] = useState<string>();
   const action = async (field: Fields) => {
     const target = field("name");
     const isUpdate = target === name && etag !== "";
-    const precondition: Record<string, string> = isUpdate ? { "If-Match": etag } : { "If-None-Match": "*" };
     try {
-      await save(target, page, target === conflict && field("overwrite") ? {} : precondition);
+      await save(target, page, field("overwrite") === target ? {} : preconditionOf(isUpdate ? etag : null));
     } catch (error) {
       if (!(error instanceof ApiError && error.status === 412)) throw error;
-      setConflict(target);
       const cause = isUpdate ? "Someone has changed or deleted this page since you opened it." : "A page with this name exists.";
-      throw new Error(`${cause} Choose another name, or overwrite it.`);
+      throw new PageConflict(cause, target);
     }
   };
   const queries = normalized(page).panels.flatMap(({ expr }) => expr);
   return (
-    <ActionDialog isPrimary label="Save page" title="Save this page" confirm="Save" action={action} onClose={() => setConflict(undefined)}>
-      <TextInput data-autofocus required name="name" label="Name" defaultValue={name} maxLength={200} />
-      <Text size="sm" c="dimmed">
-        Everyone who may query the whole workspace can open the page. It has {plural(queries.length, "query", "queries")}:
-      </Text>
-      <Stack gap={4} mah={200} style={{ overflowY: "auto" }}>
-        {queries.map((query, index) => (
-          <span key={index} className="mono">
-            {query}
-          </span>
-        ))}
-      </Stack>
-      {conflict !== undefined && <Checkbox key={conflict} name="overwrite" label={`Overwrite ${conflict}`} />}
+    <ActionDialog isPrimary label="Save page" title="Save this page" confirm="Save" action={action} onOpen={onOpen}>
+      {(error) => (
+        <>
+          <TextInput data-autofocus required name="name" label="Name" defaultValue={name} maxLength={200} />
+          <Text size="sm" c="dimmed">
+            Everyone who may query the whole workspace can open the page. It has {plural(queries.length, "query", "queries")}:
+          </Text>
+          <Stack gap={4} mah={200} style={{ overflowY: "auto" }}>
+            {queries.map((query, index) => (
+              <span key={index} className="mono">
+                {query}
+              </span>
+            ))}
+          </Stack>
+          {error instanceof PageConflict && (
+            <Checkbox key={error.target} name="overwrite" value={error.target} label={`Overwrite ${error.target}`} />
+          )}
+        </>
+      )}
     </ActionDialog>
   );
 }

@@ -2,11 +2,12 @@ import { Button, CloseButton, Group, Menu, Paper, Stack, Text } from "@mantine/c
 import { useSessionStorage } from "@mantine/hooks";
 import { useState } from "react";
 import { useSession } from "../../app/session";
-import { Editor } from "../../components/Editor";
+import { Editor, NOT_RUN } from "../../components/Editor";
 import { followLink } from "../../components/Link";
 import { Empty, Loaded } from "../../components/Loaded";
+import { toServerMs } from "../../lib/clock";
 import { downloadCsv } from "../../lib/csv";
-import { formatCount, formatSeconds, plural } from "../../lib/format";
+import { formatCount, formatSeconds, formatTime, plural } from "../../lib/format";
 import { pageHref } from "../../lib/url";
 import { Controls } from "./Controls";
 import { MetricsBrowser } from "./MetricsBrowser";
@@ -20,7 +21,10 @@ const TOOL = { size: "compact-sm", variant: "subtle" } as const;
 
 interface Props {
   panel: Panel;
+  /** The panel as it was last run. */
+  shown: Panel;
   refreshSeconds?: number;
+  onType: (expr: string[]) => void;
   onChange: (changes: Partial<Panel>) => void;
   onRemove?: () => void;
 }
@@ -32,16 +36,17 @@ function describe({ results }: PanelResult): string {
   return `${formatCount(series)} series, ${plural(samples, "sample")} read in ${formatSeconds(seconds)}`;
 }
 
-export function QueryPanel({ panel, refreshSeconds, onChange, onRemove }: Props) {
+export function QueryPanel({ panel, shown, refreshSeconds, onType, onChange, onRemove }: Props) {
   const { may } = useSession();
-  const result = usePanelResult(panel, refreshSeconds);
+  const result = usePanelResult(shown, refreshSeconds);
+  const isRun = (expr: string[]) => expr.every((query, index) => query === shown.expr[index]);
   // Metrics, History and Explain concern the query that had the focus last.
   const [focused, setFocused] = useState(0);
   const current = Math.min(focused, panel.expr.length - 1);
   const [history, setHistory] = useSessionStorage<string[]>({ key: "flotilla.history", defaultValue: [] });
   const run = (expr: string, index = current) => {
     if (expr.trim()) setHistory([expr, ...history.filter((other) => other !== expr)].slice(0, HISTORY_MAX));
-    if (expr !== panel.expr[index]) onChange({ expr: panel.expr.with(index, expr) });
+    if (!isRun(panel.expr.with(index, expr))) onChange({ expr: panel.expr.with(index, expr) });
     else if (expr.trim()) void result.refetch();
   };
   const addQuery = () => {
@@ -52,6 +57,8 @@ export function QueryPanel({ panel, refreshSeconds, onChange, onRemove }: Props)
   const explain = pageHref("explain", {
     query: panel.expr[current] ?? "",
     range: viewOf(panel) === "table" ? "" : panel.range_input || "1h",
+    end: panel.end_input,
+    step: panel.step_input,
   });
   return (
     <Paper component="section" aria-label="Query panel" withBorder p="md">
@@ -66,7 +73,7 @@ export function QueryPanel({ panel, refreshSeconds, onChange, onRemove }: Props)
                 </Text>
               )}
               <div style={{ flex: 1, minWidth: 0 }}>
-                <Editor value={expr} onRun={(text) => run(text, index)} />
+                <Editor value={expr} onChange={(text) => onType(panel.expr.with(index, text))} onRun={() => run(expr, index)} />
               </div>
               {letter && (
                 <CloseButton
@@ -111,12 +118,17 @@ export function QueryPanel({ panel, refreshSeconds, onChange, onRemove }: Props)
               Remove panel
             </Button>
           )}
-          <Text size="xs" c="dimmed" ml="auto" role="status">
-            {data && (result.isFetching ? "Running…" : describe(data))}
+          <Text size="xs" c={isRun(panel.expr) ? "dimmed" : "orange"} ml="auto" role="status">
+            {data &&
+              (!isRun(panel.expr)
+                ? NOT_RUN
+                : result.isFetching
+                  ? "Running…"
+                  : `${describe(data)}, at ${formatTime(toServerMs(result.dataUpdatedAt))}`)}
           </Text>
         </Group>
         <Controls panel={panel} onChange={onChange} />
-        {panel.expr.some((expr) => expr.trim()) ? (
+        {shown.expr.some((expr) => expr.trim()) ? (
           <Loaded query={result}>{(loaded) => <ResultView result={loaded} panel={panel} onChange={onChange} />}</Loaded>
         ) : (
           <Empty>Type an expression and press Enter, or choose one of the metrics.</Empty>

@@ -21,7 +21,8 @@ export function csvRows(groups: Pick<Group, "letter" | "series">[]): string[][] 
       return samplesOf(one).map(([time, value]) => [...cells, new Date(time * 1000).toISOString(), value, ...letter]);
     }),
   );
-  return [[...names, "time", "value", ...(groups[0]?.letter ? ["query"] : [])], ...rows];
+  const unused = (title: string): string => (names.includes(title) ? unused(`_${title}`) : title);
+  return [[...names, ...["time", "value", ...(groups[0]?.letter ? ["query"] : [])].map(unused)], ...rows];
 }
 
 function Value({ series }: { series: Series }) {

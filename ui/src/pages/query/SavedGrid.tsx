@@ -1,3 +1,4 @@
+import { Text } from "@mantine/core";
 import { useQueryClient } from "@tanstack/react-query";
 import { useState } from "react";
 import { Failure, Loaded } from "../../components/Loaded";
@@ -7,8 +8,8 @@ import { Grid, Tile, useVisibility } from "../../dashboard/Tile";
 import { periodOf } from "../../dashboard/time";
 import { TimeControls, useTimeParams, zoomTo } from "../../dashboard/TimeControls";
 import { attempt } from "../../lib/attempt";
-import { serverNowMs } from "../../lib/clock";
-import { formatDuration } from "../../lib/format";
+import { serverNowMs, toServerMs } from "../../lib/clock";
+import { formatDuration, formatTime } from "../../lib/format";
 import { formatEnd, panelsHref, refreshSeconds, timesOfPanel, type Page, type Panel } from "./panels";
 import { ResultView } from "./ResultView";
 import { usePanelResult } from "./usePanelResult";
@@ -29,6 +30,11 @@ function SavedTile({ saved, position, refresh }: { saved: Panel; position: Posit
     <Tile ref={ref} title={panel.expr.join(", ")} position={position} href={panelsHref([panel])} isBusy={result.isFetching}>
       <div>
         <Loaded query={result}>{(loaded) => <ResultView result={loaded} panel={panel} height={180} onChange={change} />}</Loaded>
+        {result.data && (
+          <Text size="xs" c="dimmed">
+            As of {formatTime(toServerMs(result.dataUpdatedAt))}
+          </Text>
+        )}
       </div>
     </Tile>
   );

@@ -72,7 +72,7 @@ export const letterOf = ({ expr }: Panel, index: number) => (expr.length > 1 ? S
 /** `end_input` is in UTC, as in Prometheus. */
 export const formatEnd = (seconds: number) => new Date(seconds * 1000).toISOString().slice(0, 19).replace("T", " ");
 
-export function timesOfPanel(panel: Panel) {
+export function timesOfPanel(panel: Pick<Panel, "range_input" | "end_input" | "step_input">) {
   const end = Date.parse(`${panel.end_input.replace(" ", "T")}Z`) / 1000;
   return {
     seconds: parseDuration(panel.range_input) ?? 3600,

@@ -1,8 +1,8 @@
 import { useQuery } from "@tanstack/react-query";
 import { ApiError, fetchData } from "../../api/client";
-import { rangeOf, runQuery, type Exemplar, type Range, type Result } from "../../api/prometheus";
+import { rangeOf, runQuery, runRange, type Exemplar, type Range, type Result } from "../../api/prometheus";
 import { useSession } from "../../app/session";
-import { withLetter } from "../../graph/lines";
+import { endOf, withLetter } from "../../graph/lines";
 import { letterOf, limitsOf, timesOfPanel, viewOf, type Panel } from "./panels";
 
 const EXEMPLARS_MAX = 2000;
@@ -36,14 +36,17 @@ export function usePanelResult(panel: Panel, refreshSeconds?: number, isVisible 
     queryKey: ["panel", workspace, queries, isTable, times, limit, hasExemplars],
     enabled: isVisible && queries.length > 0,
     gcTime: 0,
+    meta: { mayBeSlow: true },
     structuralSharing: false,
     refetchInterval: refreshMs,
     refetchOnWindowFocus: refreshMs !== false,
     queryFn: async ({ signal }): Promise<PanelResult> => {
       const range = rangeOf(times.seconds, times.end, times.step);
       const run = async ({ query, letter }: (typeof queries)[number]) => {
-        const result = await runQuery(workspace, isTable ? { query, time: times.end } : { query, ...range }, limit, signal);
-        const form = { query, start: range.start, end: range.end };
+        const result = await (isTable
+          ? runQuery(workspace, { query, time: times.end }, limit, signal)
+          : runRange(workspace, query, range, limit, signal));
+        const form = { query, start: range.start, end: endOf(range) };
         const found = hasExemplars
           ? await fetchData<{ exemplars: Exemplar[] }[] | null>(`${base}/api/v1/query_exemplars`, { form, signal })
           : [];

@@ -1,43 +1,30 @@
 /// <reference types="vite/client" />
-import { Code, Text } from "@mantine/core";
+import { Box, Text } from "@mantine/core";
+import type { ReactNode } from "react";
 import runbooks from "../../../../docs/operate/runbooks.md?raw";
 import { Link } from "../../components/Link";
 import { Section } from "../../components/Section";
+import { RichText } from "../../dashboard/RichText";
 import { pageHref, useParam } from "../../lib/url";
 
 const SECTIONS = runbooks
   .split("\n## ")
   .slice(1)
   .map((section) => {
-    const [title = "", ...paragraphs] = section.trim().split("\n\n");
-    return { title, paragraphs, anchor: title.toLowerCase().replaceAll(" ", "-") };
+    const [title = "", ...lines] = section.split("\n");
+    return { title, text: lines.join("\n"), anchor: title.toLowerCase().replaceAll(" ", "-") };
   });
 
 /** The UI has only this page of the manual, so a link to another page names its file. */
-function Reference({ label, target }: { label: string; target: string }) {
-  const text = label.replaceAll("`", "");
-  if (target.startsWith("#")) return <Link href={pageHref("runbooks", { section: target.slice(1) })}>{text}</Link>;
+function Reference({ url, children }: { url: string; children: ReactNode }) {
+  if (url.startsWith("#")) return <Link href={pageHref("runbooks", { section: url.slice(1) })}>{children}</Link>;
   return (
     <>
-      {text}{" "}
+      {children}{" "}
       <Text span inherit c="dimmed">
-        ({new URL(target, "file:///docs/operate/").pathname.slice(1)})
+        ({new URL(url, "file:///docs/operate/").pathname.slice(1)})
       </Text>
     </>
-  );
-}
-
-/** Renders the Markdown that the runbooks use: code spans and links. */
-function Paragraph({ text }: { text: string }) {
-  const parts = text.split(/(\[[^\]]+\]\([^)]+\)|`[^`]+`)/).map((part, index) => {
-    const [, label, target] = /^\[([^\]]+)\]\(([^)]+)\)$/.exec(part) ?? [];
-    if (label && target) return <Reference key={index} label={label} target={target} />;
-    return part.startsWith("`") ? <Code key={index}>{part.slice(1, -1)}</Code> : part;
-  });
-  return (
-    <Text size="sm" maw={800} style={{ whiteSpace: /^(- |\| |1\. )/.test(text) ? "pre-line" : undefined }}>
-      {parts}
-    </Text>
   );
 }
 
@@ -46,11 +33,11 @@ export default function RunbooksPage() {
   const named = SECTIONS.filter((section) => section.anchor === anchor);
   return (
     <>
-      {(named.length > 0 ? named : SECTIONS).map(({ title, paragraphs }) => (
+      {(named.length > 0 ? named : SECTIONS).map(({ title, text }) => (
         <Section key={title} title={title}>
-          {paragraphs.map((text) => (
-            <Paragraph key={text} text={text} />
-          ))}
+          <Box maw={800} style={{ overflowWrap: "anywhere" }}>
+            <RichText text={text} link={Reference} />
+          </Box>
         </Section>
       ))}
       {named.length > 0 && <Link href={pageHref("runbooks")}>All runbooks</Link>}

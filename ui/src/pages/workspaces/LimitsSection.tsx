@@ -7,7 +7,7 @@ import { DataTable } from "../../components/DataTable";
 import { EditDialog } from "../../components/EditDialog";
 import { Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
-import { formatCount } from "../../lib/format";
+import { formatExact } from "../../lib/format";
 import { numbersAt, type Numbers } from "./numberForm";
 import type { Limits } from "./types";
 
@@ -50,7 +50,7 @@ export function LimitsSection() {
             empty="This workspace has no limits of its own."
             columns={[
               { title: "Limit", cell: ([name]) => name },
-              { title: "Value", isNumeric: true, cell: ([, value]) => formatCount(value ?? 0) },
+              { title: "Value", isNumeric: true, cell: ([, value]) => formatExact(value ?? 0) },
             ]}
           />
         )}

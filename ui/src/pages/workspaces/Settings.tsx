@@ -7,7 +7,7 @@ import { DataTable } from "../../components/DataTable";
 import { EditDialog } from "../../components/EditDialog";
 import { Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
-import { formatCount } from "../../lib/format";
+import { formatExact } from "../../lib/format";
 import { numbersAt, type Numbers } from "./numberForm";
 
 type Configuration = { workspaceConfiguration: Record<string, number | null> };
@@ -24,7 +24,7 @@ const SETTINGS = [
 
 function shown(name: string, value: number | null | undefined, unit: string): string {
   if (name === COLD_AFTER && !value) return value === 0 ? "off" : "default";
-  return `${formatCount(value ?? 0)} ${unit}`;
+  return `${formatExact(value ?? 0)} ${unit}`;
 }
 
 /** The form cannot be sent with a shorter retention until the user has confirmed the loss. */
@@ -45,7 +45,12 @@ function SettingsFields({ value, setValue, stored }: Editing<Numbers>) {
         />
       ))}
       {days > 0 && days < current && (
-        <Checkbox key={`${days} ${current}`} required label={`Permanently delete the samples that are ${days} to ${current} days old`} />
+        <Checkbox
+          key={`${days} ${current}`}
+          required
+          label={`Remove the samples that are ${days} to ${current} days old`}
+          description="You can undo this under Removed samples until the undo window ends, by default after a day."
+        />
       )}
     </>
   );

@@ -1,13 +1,13 @@
 import { Group } from "@mantine/core";
-import { path, send } from "../../api/client";
+import { ApiError, path, send, preconditionOf } from "../../api/client";
 import { useData } from "../../api/hooks";
 import { useSession } from "../../app/session";
-import { ActionDialog, DialogButton } from "../../components/ActionDialog";
+import { ActionDialog, DialogButton, type Fields } from "../../components/ActionDialog";
 import { DataTable } from "../../components/DataTable";
 import { Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
 import { Snippet } from "../../components/Snippet";
-import { formatTime } from "../../lib/format";
+import { formatPrincipal, formatTime } from "../../lib/format";
 
 interface Removal {
   id: number;
@@ -69,21 +69,22 @@ function RemovalActions({ kind, description, path: route }: Removal) {
 }
 
 export function Removals() {
-  const list = useData<{ removals: Removal[] }>(`${useSession().base}/undo`, { refreshMs: 60_000 });
+  const list = useData<{ removals: Removal[] }>(`${useSession().base}/undo`);
   return (
     <Section title="Removed samples">
       <Loaded query={list}>
         {({ removals }) => (
           <DataTable
             rows={removals}
+            rowKey={({ id }) => id}
             empty="No recent delete, lowered retention or new retention rule."
             minWidth={600}
             columns={[
               { title: "Change", cell: ({ description }) => description },
               { title: "Time", cell: ({ time }) => formatTime(time) },
-              { title: "By", cell: ({ author }) => author },
+              { title: "By", cell: ({ author }) => formatPrincipal(author) },
               { title: "State", cell: stateOf },
-              { title: "", cell: (removal) => removal.state === "pending" && <RemovalActions key={removal.id} {...removal} /> },
+              { title: "", cell: (removal) => removal.state === "pending" && <RemovalActions {...removal} /> },
             ]}
           />
         )}
@@ -95,11 +96,13 @@ export function Removals() {
 const nameOf = ({ kind, namespace }: Version) => (namespace === null ? kind : `${kind} ${namespace}`);
 
 function VersionText({ id, hasText }: { id: number; hasText: boolean }) {
-  const details = useData<{ text: string; diff: string }>(`${useSession().base}/${path`versions/${id}`}`);
+  const route = useSession().base + path`/versions/${id}`;
+  const details = useData<{ text: string; diff: string; currentEtag: string | null }>(route, { refreshMs: false });
   return (
     <Loaded query={details}>
-      {({ text, diff }) => (
+      {({ text, diff, currentEtag }) => (
         <>
+          <input type="hidden" name="precondition" value={JSON.stringify(preconditionOf(currentEtag))} />
           <Snippet title="What a revert changes" text={diff || "Nothing, unless in secrets."} />
           {hasText && <Snippet title="This version" text={text} />}
         </>
@@ -110,7 +113,10 @@ function VersionText({ id, hasText }: { id: number; hasText: boolean }) {
 
 function VersionActions(version: Version) {
   const { base, may } = useSession();
-  const revert = () => send(`${base}/${version.revertPath}`, { method: "POST" });
+  const revert = async (field: Fields) => {
+    if (!field("precondition")) throw new Error("Wait until the changes are shown.");
+    await send(`${base}/${version.revertPath}`, { method: "POST", headers: JSON.parse(field("precondition")) as Record<string, string> });
+  };
   return (
     <Group gap="xs" wrap="nowrap">
       <DialogButton label="Show" title={`Version ${version.id} of ${nameOf(version)}`}>
@@ -118,7 +124,12 @@ function VersionActions(version: Version) {
       </DialogButton>
       {may(REVERT_ACTIONS[version.kind] ?? "") && (
         <ActionDialog label="Revert" title={`Revert ${nameOf(version)} to version ${version.id}?`} action={revert}>
-          <VersionText id={version.id} hasText={false} />
+          {(error) => (
+            <>
+              {error instanceof ApiError && error.status === 412 && <b>Nothing was reverted. Check the changes again.</b>}
+              <VersionText id={version.id} hasText={false} />
+            </>
+          )}
         </ActionDialog>
       )}
     </Group>
@@ -126,21 +137,25 @@ function VersionActions(version: Version) {
 }
 
 export function Versions() {
-  const list = useData<{ versions: Version[] }>(`${useSession().base}/versions`, { refreshMs: 60_000 });
+  const list = useData<{ versions: Version[] }>(`${useSession().base}/versions`);
   return (
-    <Section title="Earlier configuration">
+    <Section
+      title="Earlier configuration"
+      note="A revert replaces a whole namespace. To bring back one group, use the Rules tab of the Alerts page."
+    >
       <Loaded query={list}>
         {({ versions }) => (
           <DataTable
             rows={versions}
+            rowKey={({ id }) => id}
             empty="No earlier versions of rules, Alertmanager configuration, ingest rules or forwarding."
             minWidth={600}
             columns={[
               { title: "Version", isNumeric: true, cell: ({ id }) => id },
               { title: "Of", cell: nameOf },
               { title: "Replaced", cell: ({ replacedAt }) => formatTime(replacedAt) },
-              { title: "By", cell: ({ replacedBy }) => replacedBy },
-              { title: "", cell: (version) => <VersionActions key={version.id} {...version} /> },
+              { title: "By", cell: ({ replacedBy }) => formatPrincipal(replacedBy) },
+              { title: "", cell: (version) => <VersionActions {...version} /> },
             ]}
           />
         )}

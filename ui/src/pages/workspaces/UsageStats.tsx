@@ -5,14 +5,14 @@ import { useSession } from "../../app/session";
 import { useMayQuerySystem } from "../../app/system";
 import { Loaded } from "../../components/Loaded";
 import { Stat } from "../../components/Section";
-import { formatCount } from "../../lib/format";
+import { formatCount, formatExact } from "../../lib/format";
 import type { Limits, Usage } from "./types";
 
 function Metered({ label, used, limit }: { label: string; used: number; limit: number | null | undefined }) {
   const percent = limit ? (100 * used) / limit : 0;
   const note = limit ? (
     <>
-      {Math.round(percent)}% of {formatCount(limit)}
+      {Math.round(percent)}% of {formatExact(limit)}
       <Progress aria-label={label} value={percent} color={percent > 90 ? "red" : undefined} />
     </>
   ) : (

@@ -14,10 +14,13 @@ import { WorkspaceList } from "./WorkspaceList";
 
 const BUILT_IN = ["default", "system"];
 
-async function create(field: Fields) {
+async function create(field: Fields, clientToken: string) {
   const id = field("id");
   const [route, method] = id ? [path`cluster/workspaces/${id}`, "PUT"] : ["workspaces", "POST"];
-  const { workspaceId } = await fetchJson<{ workspaceId: string }>(route, { method, json: { alias: field("alias") || undefined } });
+  const { workspaceId } = await fetchJson<{ workspaceId: string }>(route, {
+    method,
+    json: { alias: field("alias") || undefined, clientToken },
+  });
   setParams({ workspace: workspaceId });
 }
 

@@ -1,4 +1,4 @@
-import { mergeFields, readStored, type Resource } from "../../api/editing";
+import { readStored, type Resource } from "../../api/editing";
 
 /** The texts of a form's number fields, by name. One that is not set is empty. */
 export type Numbers = Record<string, string>;
@@ -14,6 +14,5 @@ export function numbersAt<Body>(route: string, select: (body: Body) => [string, 
       Object.entries(values)
         .flatMap(([name, value]) => (value ? `${name}: ${value}` : []))
         .join("\n"),
-    merge: mergeFields,
   };
 }
