@@ -192,8 +192,14 @@ test("old rows and repeats are laid out without overlaps", () => {
 });
 
 test("a last value is that of the end of the range", () => {
-  const endOf = (calc: string, panel = {}) =>
-    requestsOf(panelOf({ ...panel, options: { reduceOptions: { calcs: [calc] } }, targets: [{ expr: "up" }] }), none, timing)[0]?.range.end;
+  const endOf = (calc: string, panel = {}) => {
+    const [request] = requestsOf(
+      panelOf({ ...panel, options: { reduceOptions: { calcs: [calc] } }, targets: [{ expr: "up" }] }),
+      none,
+      timing,
+    );
+    return request?.range.last ?? request?.range.end;
+  };
   expect([endOf("lastNotNull"), endOf("sum"), endOf("last", { interval: "1d" })]).toEqual([timing.end, 172_800, 172_800]);
 });
 

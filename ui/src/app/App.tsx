@@ -9,9 +9,9 @@ import { setParams, useParam } from "../lib/url";
 import { ErrorBoundary } from "./ErrorBoundary";
 import { SessionContext, sessionOf, type Caller } from "./session";
 import { Shell } from "./Shell";
-import { SignIn } from "./SignIn";
 
 const SETTINGS = "ui/settings.json";
+const SignIn = lazy(() => import("./SignIn"));
 const SsoCallback = lazy(() => import("./SsoCallback"));
 
 /** Returns the current credentials. When they change, it drops what was read with the previous ones. */
@@ -54,7 +54,15 @@ export function App() {
       </Container>
     );
   }
-  if (settings.data.accessControl && !authorization) return <SignIn hasSso={settings.data.singleSignOn} ssoError={ssoError} />;
+  if (settings.data.accessControl && !authorization) {
+    return (
+      <ErrorBoundary>
+        <Suspense>
+          <SignIn hasSso={settings.data.singleSignOn} ssoError={ssoError} />
+        </Suspense>
+      </ErrorBoundary>
+    );
+  }
   return <SignedIn key={authorization} />;
 }
 

@@ -10,7 +10,7 @@ import { Failure } from "../components/Loaded";
 const base64 = (text: string) => btoa(String.fromCharCode(...new TextEncoder().encode(text)));
 
 /** Takes the place of the page that the user opened. The address stays as it is. */
-export function SignIn({ hasSso, ssoError }: { hasSso: boolean; ssoError: Error | null }) {
+export default function SignIn({ hasSso, ssoError }: { hasSso: boolean; ssoError: Error | null }) {
   const notice = useSyncExternalStore(onCredentialsChange, endNotice);
   const sso = useMutation({ mutationFn: async () => (await import("./sso")).begin() });
   useDocumentTitle("Sign in · Flotilla");
