@@ -18,14 +18,20 @@ pub struct WrittenGroup {
 }
 
 impl WrittenGroup {
-    /// Keeps the text if it is a block of YAML that stands on its own. JSON, or a group with an alias of another, is written anew.
+    /// Keeps the text if it is a block of YAML that stands on its own. JSON, or a group with an alias of another, is written anew, with
+    /// its comments above it.
     #[must_use]
     pub fn new(group: RuleGroup, bytes: &[u8]) -> Self {
         let text = normalized(bytes);
         let (comments, body) = split_comments(&text);
         let body = body.strip_prefix("---\n").unwrap_or(body);
-        let is_kept = body.starts_with(|c: char| c.is_ascii_alphabetic()) && reads_as(body, &group);
-        Self { text: if is_kept { format!("{comments}{body}") } else { format!("{comments}{}", group_to_yaml(&group)) }, group }
+        let is_block = body.starts_with(|c: char| c.is_ascii_alphabetic());
+        if is_block && reads_as(body, &group) {
+            return Self { text: format!("{comments}{body}"), group };
+        }
+        // Text in a string can look like a comment. A copy of it does no harm.
+        let inner: String = body.split_inclusive('\n').filter(|_| is_block).filter_map(comment_of).collect();
+        Self { text: format!("{comments}{inner}{}", group_to_yaml(&group)), group }
     }
 
     /// Returns it as an item of a list whose dashes are in the column `indent`.
@@ -66,6 +72,7 @@ pub struct EditableFile {
     tail: String,
     /// The column of the dashes.
     indent: usize,
+    has_crlf: bool,
 }
 
 impl EditableFile {
@@ -73,7 +80,8 @@ impl EditableFile {
     #[must_use]
     pub fn new(bytes: &[u8], groups: &[RuleGroup]) -> Self {
         let text = normalized(bytes);
-        Self::cut(&text, groups).unwrap_or_else(|| Self::rewritten(&text, groups))
+        let file = Self::cut(&text, groups).unwrap_or_else(|| Self::rewritten(&text, groups));
+        Self { has_crlf: yaml::decode_lossy(bytes).contains("\r\n"), ..file }
     }
 
     /// Returns `None` unless the groups are a list in block style.
@@ -91,13 +99,13 @@ impl EditableFile {
             items.push(Item { group: group.clone(), gap, lines: lines[start..end].concat() });
         }
         let head = std::mem::take(&mut items.first_mut()?.gap);
-        Some(Self { head, items, tail: lines[end..].concat(), indent: indent? })
+        Some(Self { head, items, tail: lines[end..].concat(), indent: indent?, has_crlf: false })
     }
 
     /// Keeps only the comments at the top of `text`.
     fn rewritten(text: &str, groups: &[RuleGroup]) -> Self {
         let head = format!("{}groups:\n", split_comments(text).0);
-        let mut file = Self { head, items: Vec::new(), tail: String::new(), indent: INDENT_DEFAULT };
+        let mut file = Self { head, items: Vec::new(), tail: String::new(), indent: INDENT_DEFAULT, has_crlf: false };
         groups.iter().for_each(|group| file.push(&WrittenGroup { group: group.clone(), text: group_to_yaml(group) }));
         file
     }
@@ -154,7 +162,7 @@ impl EditableFile {
 
     fn join(&self, lines_of: impl Fn(&Item) -> String) -> String {
         let items: String = self.items.iter().flat_map(|item| [item.gap.clone(), lines_of(item)]).collect();
-        format!("{}{items}{}", self.head, self.tail)
+        format!("{}{items}{}", self.head, self.tail).replace('\n', if self.has_crlf { "\r\n" } else { "\n" })
     }
 }
 
@@ -166,6 +174,11 @@ fn normalized(bytes: &[u8]) -> String {
 
 fn reads_as(text: &str, group: &RuleGroup) -> bool {
     parse_group(text.as_bytes(), &|_| Ok(())).is_ok_and(|read| read == *group)
+}
+
+fn comment_of(line: &str) -> Option<&str> {
+    let start = if has_content(line) { line.find(" # ")? + 1 } else { line.find('#')? };
+    Some(&line[start..]).filter(|comment| !comment.contains(['\r', '\u{85}', '\u{2028}', '\u{2029}']))
 }
 
 fn has_content(line: &str) -> bool {

@@ -35,12 +35,12 @@ fn written(text: &str) -> WrittenGroup {
 
 #[test]
 fn an_edit_changes_only_its_own_lines() {
-    for saved in [FILE.to_owned(), format!("\u{feff}{}", FILE.trim_end().replace('\n', "\r\n"))] {
-        let mut file = open(&saved);
+    for (mark, line_end) in [("", "\n"), ("\u{feff}", "\r\n")] {
+        let mut file = open(&format!("{mark}{}", FILE.trim_end().replace('\n', line_end)));
         let text = file.get("a").unwrap().text;
         assert_eq!(text, "# Pages.\nname: a # urgent\nrules:\n  # Why two?\n  - alert: Down\n    expr: up < 2\n");
         file.put("a", &written(&text.replace('2', "3")));
-        assert_eq!(file.to_yaml().unwrap(), FILE.replace('2', "3"));
+        assert_eq!(file.to_yaml().unwrap(), FILE.replace('2', "3").replace('\n', line_end));
     }
 }
 
@@ -54,10 +54,13 @@ fn json_is_stored_as_yaml() {
 }
 
 #[test]
-fn an_alias_outlasts_its_anchor_and_the_other_groups_keep_their_comments() {
-    let mut file = open("groups:\n- name: a\n  labels: &l {team: db}\n- name: b\n  labels: *l\n- name: c # kept\n");
+fn an_alias_outlasts_its_anchor_and_all_groups_keep_their_comments() {
+    let mut file = open("groups:\n- name: a\n  labels: &l {team: db}\n- name: b\n  # Above.\n  labels: *l # Beside.\n- name: c # kept\n");
     file.remove("a");
-    assert_eq!(file.to_yaml().unwrap(), "groups:\n- name: b\n  labels:\n    team: db\n  rules: []\n- name: c # kept\n");
+    assert_eq!(
+        file.to_yaml().unwrap(),
+        "groups:\n# Above.\n# Beside.\n- name: b\n  labels:\n    team: db\n  rules: []\n- name: c # kept\n"
+    );
 }
 
 /// `N` stands for the name, and `C` for a text that no other group has.
