@@ -78,7 +78,7 @@ pub struct Filter {
     pub start_ms: Option<Timestamp>,
     /// Not younger than this.
     pub end_ms: Option<Timestamp>,
-    /// Of this principal: its ARN, the resource of that such as `user/ada`, or the subject of its web identity.
+    /// Of this principal: its ARN, the resource of that such as `user/ada`, its name, or the subject of its web identity.
     pub principal: Option<String>,
     /// Of this action.
     pub action: Option<String>,
@@ -100,7 +100,11 @@ impl Filter {
     fn takes(&self, entry: &Entry) -> bool {
         let record = &entry.record;
         let is_principal = |wanted: &str| {
-            record.who.principal.as_ref().is_some_and(|arn| arn.resource == wanted || arn.to_string() == wanted)
+            record
+                .who
+                .principal
+                .as_ref()
+                .is_some_and(|arn| [arn.to_string().as_str(), arn.resource.as_str(), last_name(&arn.resource)].contains(&wanted))
                 || record.details.subject.as_deref() == Some(wanted)
         };
         self.after.is_none_or(|after| entry.number > after)
@@ -116,6 +120,11 @@ impl Filter {
             && (self.classes.is_empty() || self.classes.contains(&class))
             && self.action.as_deref().is_none_or(|wanted| action.as_str().eq_ignore_ascii_case(wanted))
     }
+}
+
+/// Returns the last part of an ARN or of its resource, such as `ada`.
+fn last_name(principal: &str) -> &str {
+    principal.rsplit([':', '/']).next().unwrap_or_default()
 }
 
 /// The newest start of each store's process and the last batch that came from it: each counts once.
@@ -287,6 +296,7 @@ mod tests {
             .map(|(action, is_allowed)| record(1, action, is_allowed));
         records[0].resource = serde_json::from_str(r#""arn:aws:aps:us-east-1:000000000000:rulegroupsnamespace/a/b""#).unwrap();
         records[1].resource = serde_json::from_str(r#""arn:aws:aps:us-east-1:000000000000:workspace/b""#).unwrap();
+        records[1].who.principal = serde_json::from_str(r#""arn:aws:iam::000000000000:user/ada""#).unwrap();
         records[2].details.add_target("workspace", "a");
         records[2].details.set_web_identity("https://issuer", "repo:shop:main");
         (0..).zip(&mut records).for_each(|(index, record)| record.request_id = RequestId([index; 16]));
@@ -299,8 +309,11 @@ mod tests {
             (Filter { classes: vec![Class::Change, Class::Denial], ..any.clone() }, vec![1, 3]),
             (Filter { workspace: Some("a".to_owned()), ..any.clone() }, vec![1, 3]),
             (Filter { workspace: Some("b".to_owned()), ..any.clone() }, vec![2]),
-            (of("root"), vec![1, 2]),
-            (of(&Home::default().root().to_string()), vec![1, 2]),
+            (of("root"), vec![1]),
+            (of(&Home::default().root().to_string()), vec![1]),
+            (of("user/ada"), vec![2]),
+            (of("ada"), vec![2]),
+            (of("role/ada"), vec![]),
             (of("repo:shop:main"), vec![3]),
             (of("main"), vec![]),
         ] {

@@ -1,6 +1,6 @@
 //! An entry of the audit log as memory holds it: the fields by which it is found, and the rest as compressed JSON.
 
-use super::{Entry, Filter};
+use super::{Entry, Filter, last_name};
 use auth::Action;
 use auth::audit::{Class, Record, RequestId, STATUS_UNKNOWN};
 use lz4_flex::block::{compress_prepend_size_with_dict, decompress_size_prepended_with_dict};
@@ -37,7 +37,7 @@ pub(super) struct PackedEntry {
 impl PackedEntry {
     pub(super) fn new(store: u64, record: Record) -> Self {
         let Record { time, request_id, action, status, .. } = record;
-        let principal_hash = record.who.principal.as_ref().map_or(0, |principal| name_hash(&principal.resource));
+        let principal_hash = record.who.principal.as_ref().map_or(0, |principal| hash(last_name(&principal.resource)));
         let subject_hash = hash(record.details.subject.as_deref().unwrap_or_default()) as u16;
         let (workspace_hash, class) = (hash(record.workspace().unwrap_or_default()) as u16, record.class());
         let rest = Entry { number: 0, store, record: Record { time: 0, request_id: RequestId([0; 16]), ..record } };
@@ -54,7 +54,7 @@ impl PackedEntry {
 
     /// Whether `filter` may take it. This is much cheaper than unpacking it.
     pub(super) fn may_match(&self, filter: &Filter) -> bool {
-        let may_be_principal = |name: &str| name_hash(name) == self.principal_hash || hash(name) as u16 == self.subject_hash;
+        let may_be_principal = |name: &str| hash(last_name(name)) == self.principal_hash || hash(name) as u16 == self.subject_hash;
         filter.takes_request(self.time, self.action, self.class)
             && filter.principal.as_deref().is_none_or(may_be_principal)
             && filter.workspace.as_deref().is_none_or(|id| hash(id) as u16 == self.workspace_hash)
@@ -63,11 +63,6 @@ impl PackedEntry {
     pub(super) fn heap_bytes(&self) -> u64 {
         self.json.len() as u64
     }
-}
-
-/// An ARN and its resource have the same.
-fn name_hash(principal: &str) -> u32 {
-    hash(principal.rsplit(':').next().unwrap_or_default())
 }
 
 fn hash(text: &str) -> u32 {
