@@ -37,6 +37,13 @@ test("every page says when its node hangs or fails, and no longer when it is bac
   }
 });
 
+test("an editor that could not reach its node recovers by itself", async ({ page, workspace }) => {
+  await page.route("**/cost/keep", (route) => route.abort(), { times: 1 });
+  await page.goto(workspace.url({ tab: "keep" }, "cost"));
+  await expect(page.getByRole("alert")).toContainText("Cannot reach the node");
+  await expect(page.getByLabel("Patterns")).toBeVisible();
+});
+
 test("each section of the cluster page stays if the request of another fails", async ({ page, open }) => {
   for (const route of ["nodes", "shards", "operators", "workspaces", "cold", "backup-jobs"]) {
     await page.route(`**/cluster/${route}`, (request) => request.fulfill({ status: 500, body: `no ${route}` }));

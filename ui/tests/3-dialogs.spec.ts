@@ -67,6 +67,17 @@ test("every dialog that adds something does so once, despite repeated clicks and
   for (const { workspaceId } of await aliased()) await cluster.send(`workspaces/${workspaceId}`, undefined, "DELETE");
 });
 
+test("a silence that is changed after a lost response is stored once, as changed", async ({ page, workspace }) => {
+  await page.goto(workspace.url({ tab: "silences", new: "1", filter: "Down", comment: "first" }));
+  await loseNextResponse(page);
+  await press(page, "Create silence");
+  await expect(page.getByText("The change may have been made.")).toBeVisible();
+  await page.getByLabel("Comment").fill("second");
+  await press(page, "4h");
+  await confirm(page, "Create silence");
+  await expect(page.getByRole("article")).toHaveText([/second.*ends in (4h|3h5)/]);
+});
+
 test("a second attempt does not act on the row that has taken the place of the first", async ({ page, workspace }) => {
   const rules = ["first", "second"].map((regex) => ({ action: "labeldrop", regex }));
   await workspace.send("ingest-rules", { write_relabel_configs: rules }, "PUT");

@@ -1,6 +1,6 @@
 // Nobody's work is lost.
 import { expect, type Locator, type Page } from "@playwright/test";
-import { merge } from "../src/lib/merge";
+import { changesOf, merge } from "../src/lib/merge";
 import { test, type Workspace } from "./alerting";
 import { confirm, press, signInAsRoot } from "./fixtures";
 import { SeededRandom } from "./generate";
@@ -50,6 +50,15 @@ test("a merge keeps every change that does not conflict, and with both sides los
     value: files("a", "mine", "theirs"),
     conflicts: [],
   });
+});
+
+test("a merge of two thousand similar rules keeps the changes at both ends", () => {
+  const text = (first: string, last: string) =>
+    [first, ...Array.from({ length: 2000 }, (_, index) => `r${index}`), last]
+      .map((name) => `${rule(name)}    labels:\n      team: db\n`)
+      .join("");
+  expect(merge(text("mine", "z"), text("a", "z"), text("a", "theirs"))).toEqual({ value: text("mine", "theirs"), conflicts: [] });
+  expect(changesOf(text("a", "z"), text("b", "z")).split("\n").sort()).toEqual(["+   - record: b", "-   - record: a"]);
 });
 
 const receivers = (first: string, last: string) =>
@@ -221,6 +230,8 @@ test("typed queries outlast every other action of the page", async ({ page, work
   await page.goto(`${workspace.url({}, "query")}&g0.expr=&g0.expr=&g0.expr=`);
   for (const number of [1, 2, 3]) await editors.nth(number - 1).fill(`vector(${number})`);
   await page.reload();
+  await page.getByRole("navigation").getByRole("link", { name: "Cost" }).click();
+  await page.goBack();
   await press(page, "Remove query A");
   await expect(editors).toHaveText(["vector(2)", "vector(3)"]);
 
@@ -240,6 +251,11 @@ test("typed queries outlast every other action of the page", async ({ page, work
   await page.getByRole("link", { name: "Discard changes" }).click();
   await press(page, "Edit");
   await expect(editors).toHaveText(["vector(2)", "vector(5)"]);
+
+  await page.getByRole("navigation").getByRole("link", { name: "Query" }).click();
+  await editors.fill("abandoned");
+  for (const name of ["Cost", "Query"]) await page.getByRole("navigation").getByRole("link", { name }).click();
+  await expect(editors).toHaveText("Enter a PromQL expression");
 
   await page.goto(workspace.url({ "g0.end_input": "2026-01-01 00:00:00", "g0.step_input": "1m" }, "query"));
   await editors.fill("vector(7)");

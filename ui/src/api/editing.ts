@@ -39,8 +39,11 @@ export interface Resource<T> {
   print: (value: T) => string;
 }
 
-/** Stores `value`. The headers make the request fail if the resource is no longer `base`. They also let the node recognize a repetition. */
-export type Write<T> = (value: T, headers: Record<string, string>, base: Stored<T>) => Promise<unknown>;
+/**
+ * Stores `value`. The headers make the request fail if the resource is no longer `base`, and let the node recognize a repetition.
+ * `isRepeated` is set if the draft has been sent before, possibly with another value.
+ */
+export type Write<T> = (value: T, headers: Record<string, string>, base: Stored<T>, isRepeated: boolean) => Promise<unknown>;
 
 interface Draft<T> {
   value: T;
@@ -48,7 +51,7 @@ interface Draft<T> {
   base: Stored<T>;
   /** The changes of others that the user has decided against. */
   overridden?: Conflict[];
-  /** Set once this value has been sent. */
+  /** Set once the draft has been sent. */
   idempotencyKey?: string;
 }
 
@@ -76,11 +79,16 @@ function isSameVersion<T>(one: Stored<T>, other: Stored<T>, print: Resource<T>["
 }
 
 /** Writes over `base` only. Without its ETag, the resource is read and compared first, which is not atomic. */
-async function writeOver<T>({ read, print }: Omit<Resource<T>, "key">, write: Write<T>, { value, base, idempotencyKey = "" }: Draft<T>) {
+async function writeOver<T>(
+  { read, print }: Omit<Resource<T>, "key">,
+  write: Write<T>,
+  { value, base, idempotencyKey = "" }: Draft<T>,
+  isRepeated: boolean,
+) {
   const headers = { "Idempotency-Key": idempotencyKey };
-  if (base.etag || !base.exists) return write(value, { ...headers, ...preconditionOf(base.etag) }, base);
+  if (base.etag || !base.exists) return write(value, { ...headers, ...preconditionOf(base.etag) }, base, isRepeated);
   if (!isSameVersion(base, await read(), print)) throw new ApiError("It was changed while you were editing.", 412);
-  return write(value, headers, base);
+  return write(value, headers, base, isRepeated);
 }
 
 /** Edits a resource: keeps a draft, saves it only over the version that it is based on, and reports conflicts. The result is for `Loaded`. */
@@ -90,9 +98,9 @@ export function useEditing<T>({ key, read, print }: Resource<T>) {
   const queryKey = ["editing", workspace, key];
   const query = useQuery({ queryKey, queryFn: read, gcTime: 0, refetchOnWindowFocus: true });
   const [kept, setDraft, discard] = useDraft<Draft<T> | null>(key, null);
-  const saving = useChange(async ({ write, draft }: { write: Write<T>; draft: Draft<T> }) => {
+  const saving = useChange(async ({ write, draft, isRepeated }: { write: Write<T>; draft: Draft<T>; isRepeated: boolean }) => {
     try {
-      const body = (await writeOver({ read, print }, write, draft)) as { warnings?: string[] } | null | undefined;
+      const body = (await writeOver({ read, print }, write, draft, isRepeated)) as { warnings?: string[] } | null | undefined;
       // The next edit must start from the new version.
       await client.refetchQueries({ queryKey });
       discard();
@@ -131,7 +139,7 @@ export function useEditing<T>({ key, read, print }: Resource<T>) {
       stored,
       print,
       overridden,
-      setValue: (next) => !saving.isPending && change({ value: next, base, overridden }),
+      setValue: (next) => !saving.isPending && change({ value: next, base, overridden, idempotencyKey }),
       hasDraft: draft !== null,
       discard: () => {
         saving.reset();
@@ -145,7 +153,7 @@ export function useEditing<T>({ key, read, print }: Resource<T>) {
         // The draft keeps the base of a value that was not edited, in case there is a conflict.
         const sent = { value, base, overridden, idempotencyKey: idempotencyKey ?? unusedKey };
         setDraft(sent);
-        saving.run({ write, draft: sent }, onSaved);
+        saving.run({ write, draft: sent, isRepeated: idempotencyKey !== undefined }, onSaved);
       },
     };
   };

@@ -101,7 +101,14 @@ export async function runRange(workspace: string, text: string, { last, ...steps
   }
   const union = (kind: "warnings" | "infos") => [...new Set([...past[kind], ...latest[kind]])];
   const isCut = past.isCut || latest.isCut || series.size > limit;
-  return { ...past, series: [...series.values()].slice(0, limit), isCut, warnings: union("warnings"), infos: union("infos") };
+  return {
+    ...past,
+    series: [...series.values()].slice(0, limit),
+    isCut,
+    samples: (past.samples ?? 0) + (latest.samples ?? 0),
+    warnings: union("warnings"),
+    infos: union("infos"),
+  };
 }
 
 /** The current values of a query, refreshed regularly. */

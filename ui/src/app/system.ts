@@ -1,8 +1,8 @@
 import { useData } from "../api/hooks";
-import type { Caller } from "./session";
+import { sessionOf, type Caller } from "./session";
 
-/** Whether the principal may query the cluster's own metrics. */
+/** Whether the principal may query all of the cluster's own metrics. */
 export function useMayQuerySystem(): boolean {
   const { data } = useData<Caller>("access/caller", { params: { workspace: "system" } });
-  return data?.actions.includes("aps:QueryMetrics") ?? false;
+  return !!data && sessionOf(data, "system").mayForAllSeries("aps:QueryMetrics");
 }

@@ -1,11 +1,20 @@
 import { Alert, Button, Stack, Text } from "@mantine/core";
 import { useQueryClient, type Query, type UseQueryResult } from "@tanstack/react-query";
 import { useEffect, useState, type ReactNode } from "react";
-import { toServerMs } from "../lib/clock";
+import { ApiError } from "../api/client";
+import { browserNowMs, toServerMs } from "../lib/clock";
 import { formatTime } from "../lib/format";
 import { Loaded } from "./Loaded";
 
 const OVERDUE_SECONDS = 10;
+const RETRY_MS = 5000;
+
+/** Whether a read has failed for lack of an answer, and should be tried again. */
+const isRetryDue = ({ state: { error, errorUpdatedAt, fetchStatus } }: Query) =>
+  error instanceof ApiError &&
+  (error.status === 0 || error.isTemporary) &&
+  fetchStatus === "idle" &&
+  browserNowMs() > errorUpdatedAt + RETRY_MS;
 
 /** Returns the oldest read on the page whose refresh has failed or is overdue. `waits` counts the seconds of each refresh. */
 function findOutdated(reads: Query[], waits: Map<string, number>): Query | undefined {
@@ -28,6 +37,7 @@ export function Freshness({ children }: { children: ReactNode }) {
   useEffect(() => {
     const waits = new Map<string, number>();
     const timer = setInterval(() => {
+      void client.refetchQueries({ type: "active", predicate: isRetryDue });
       const state = findOutdated(client.getQueryCache().findAll({ type: "active" }), waits)?.state;
       const cause = state?.error ? "Reading it again has failed." : "The node is not answering.";
       setNotice(state && `Some of it is from ${formatTime(toServerMs(state.dataUpdatedAt))}. ${cause}`);

@@ -1,6 +1,7 @@
 import { useCallback, useEffect, useRef, useSyncExternalStore, type Dispatch, type SetStateAction } from "react";
 import { useSession } from "../app/session";
 import { browserNowMs } from "./clock";
+import { historyEntry } from "./url";
 
 // Drafts can hold secrets. They are in `sessionStorage`, which ends with the browser tab, and signing out removes the keys with this prefix.
 const PREFIX = "flotilla.draft.";
@@ -112,9 +113,9 @@ export function useDraftKeys(): string[] {
   });
 }
 
-/** What the user has typed over `applied` and not yet run. It is `applied` again once that changes. */
+/** What the user has typed over `applied` and not yet run. It is `applied` again once that or the entry of the history changes. */
 export function useTyped<T>(key: string, applied: T) {
   const [draft, setDraft, discard] = useDraft<{ over: string; value: T } | null>(key, null);
-  const over = JSON.stringify(applied);
-  return [draft?.over === over ? draft.value : applied, (value: T) => setDraft({ over, value }), discard] as const;
+  const over = () => JSON.stringify([historyEntry(), applied]);
+  return [draft?.over === over() ? draft.value : applied, (value: T) => setDraft({ over: over(), value }), discard] as const;
 }

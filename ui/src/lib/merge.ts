@@ -1,4 +1,6 @@
-import { diff3Merge, diffComm } from "node-diff3";
+// The version is pinned, because 0.0.4 fails in strict mode.
+import diff3Merge from "diff3";
+import onp from "diff3/onp.js";
 
 export type Choice = "mine" | "theirs" | "both";
 
@@ -16,7 +18,7 @@ type Parts = Map<string, unknown>;
 
 const isSame = (one: unknown, other: unknown) => JSON.stringify(one) === JSON.stringify(other);
 const isObject = (value: unknown): value is object => typeof value === "object" && value !== null;
-const textOf = (value: unknown) => (typeof value === "string" ? value : (JSON.stringify(value) ?? ""));
+const textOf = (value: unknown): string => (isObject(value) ? Object.values(value).map(textOf).join("\n") : String(value ?? ""));
 
 /** The items of a list are told apart by their names. */
 function partsOf(value: object): Parts {
@@ -60,8 +62,12 @@ export function merge<T>(mine: T, base: T, theirs: T, choices: (Choice | undefin
 }
 
 /** Returns the lines that differ, after `-` or `+`, with a blank line between the places. */
-export const changesOf = (before: string, after: string): string =>
-  diffComm(before.split("\n"), after.split("\n"))
-    .map(({ buffer1 = [], buffer2 = [] }) => [...buffer1.map((line) => `- ${line}\n`), ...buffer2.map((line) => `+ ${line}\n`)].join(""))
-    .filter(Boolean)
-    .join("\n");
+export function changesOf(before: string, after: string): string {
+  const comparison = onp(before.split("\n"), after.split("\n"));
+  comparison.compose();
+  const lines = comparison.getses().map(({ elem, t }) => (t === 0 ? "\n" : `${t < 0 ? "-" : "+"} ${elem}\n`));
+  return lines
+    .join("")
+    .replace(/\n{3,}/g, "\n\n")
+    .trim();
+}

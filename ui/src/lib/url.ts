@@ -7,6 +7,12 @@ function subscribe(listener: () => void) {
   return () => window.removeEventListener("popstate", listener);
 }
 
+/** Identifies the entry of the browser's history. A reload and the Back button return to it, and a link to the same address does not. */
+export function historyEntry(): number {
+  if (typeof history.state !== "number") history.replaceState(Math.random(), "");
+  return history.state as number;
+}
+
 export function navigate(href: string, replace = false) {
   if (new URL(href, location.href).href === location.href) return;
   history[replace ? "replaceState" : "pushState"](null, "", href);

@@ -39,7 +39,7 @@ export function Attach({ holder, attached, policies }: Props & { policies: strin
       <NativeSelect
         name="workspace"
         label="Workspace"
-        description={`For one workspace, the ${holder.kind} gets a limited copy of the policy in place of the policy itself. Its other policies still apply.`}
+        description={`For one workspace, the ${holder.kind} gets a limited copy of the policy in place of the policy itself. The copy allows nothing on the cluster, such as its page. Its other policies still apply.`}
         data={[{ value: "", label: "All that the policy names" }, ...workspaces]}
       />
     </ActionDialog>

@@ -68,10 +68,18 @@ const Principal = ({ who, sourceIp }: AuditRecord) => (
 );
 
 export function AuditLog() {
-  const workspaces = useSession().workspaces.map(({ id, alias }) => ({ value: id, label: alias ?? id }));
+  const session = useSession();
+  const workspaces = session.workspaces.map(({ id, alias }) => ({ value: id, label: alias ?? id }));
   const [kind, workspace, principal, action] = [useParam("kind"), useParam("in"), useParam("principal"), useParam("action")];
   const times = { start: useParam("start"), end: useParam("end") };
-  const params = { kind: KINDS.find(({ value }) => value === kind)?.kinds, workspace, principal, action, ...times, limit: RECORDS_MAX };
+  const params = {
+    kind: KINDS.find(({ value }) => value === kind)?.kinds,
+    workspace,
+    principal,
+    action: session.knownActions.find((known) => known.toLowerCase().endsWith(`:${action.toLowerCase()}`)) ?? action,
+    ...times,
+    limit: RECORDS_MAX,
+  };
   const records = useData<AuditRecord[]>("api/v1/audit", { params, refreshMs: false });
   if (workspace && !workspaces.some(({ value }) => value === workspace)) workspaces.push({ value: workspace, label: workspace });
   const time = (name: keyof typeof times, label: string) => (
@@ -100,14 +108,14 @@ export function AuditLog() {
           value={workspace}
           onChange={({ target }) => setParams({ in: target.value })}
         />
+        <CommitInput size="xs" label="Principal" placeholder="ada" value={principal} onCommit={(text) => setParams({ principal: text })} />
         <CommitInput
           size="xs"
-          label="Principal"
-          placeholder="user/ada"
-          value={principal}
-          onCommit={(text) => setParams({ principal: text })}
+          label="Action"
+          placeholder="PutRulerConfig"
+          value={action}
+          onCommit={(text) => setParams({ action: text })}
         />
-        <CommitInput size="xs" label="Action" value={action} onCommit={(text) => setParams({ action: text })} />
         {time("start", "From")}
         {time("end", "To")}
       </Group>

@@ -8,7 +8,7 @@ import { Form } from "../../components/Form";
 import { Chips } from "../../components/LabelList";
 import { serverNowMs } from "../../lib/clock";
 import { formatMatcher, formatMatchers, MATCHERS_HINT, parseMatchers } from "./matchers";
-import { DURATION_HINT, writeSilence } from "./silence";
+import { correctSilence, DURATION_HINT, writeSilence } from "./silence";
 import { isTime, localTime, silenceOf, timesOf, type Draft, type Fields } from "./silenceDraft";
 import { SilencePreview } from "./SilencePreview";
 import { formatRoughly, Relative } from "./time";
@@ -21,7 +21,11 @@ export function SilenceForm({ editing, close }: { editing: Editing<Draft>; close
   const [{ fields }, matchers] = [draft, parseMatchers(draft.fields.matchers)];
   const edited = stored.exists ? stored.value.source : undefined;
   const set = (changes: Partial<Fields>) => editing.setValue({ ...draft, fields: { ...fields, ...changes } });
-  const write: Write<Draft> = (value, headers) => writeSilence(base, { ...silenceOf(value), id: edited?.id }, headers);
+  const write: Write<Draft> = async (value, headers, _, isRepeated) => {
+    const silence = silenceOf(value);
+    const response = await writeSilence(base, { ...silence, id: edited?.id }, headers);
+    if (isRepeated && !edited) await correctSilence(base, ((await response.json()) as { silenceID: string }).silenceID, silence);
+  };
   // The dialog places the focus in a timer, and can do so before or after the form has loaded.
   const firstField = useRef<HTMLTextAreaElement>(null);
   useEffect(() => firstField.current?.focus(), []);

@@ -2,6 +2,7 @@ import { fetchData, fetchJson, path, send } from "../../api/client";
 import { readStored } from "../../api/editing";
 import { useJson } from "../../api/hooks";
 import { useSession, type Session } from "../../app/session";
+import { serverNowMs } from "../../lib/clock";
 import { parseDuration } from "../../lib/format";
 import { equality, formatMatcher, formatMatchers, labelsTest, parseMatchers } from "./matchers";
 import { REFRESH_MS, type Alert, type RuleGroup, type Silence } from "./types";
@@ -27,6 +28,19 @@ export function writeSilence(base: string, silence: PostedSilence, headers: Reco
     json: { id, matchers, startsAt, endsAt, createdBy, comment, annotations },
     headers,
   });
+}
+
+/** An end that follows from a duration moves with the time of the attempt. */
+const END_TOLERANCE_MS = 60_000;
+
+/** Makes a silence what is wanted now, in case an attempt without a response has created it from an earlier form. */
+export async function correctSilence(base: string, id: string, wanted: PostedSilence) {
+  const { value: stored } = await readSilence(base, id);
+  const startsAt = Date.parse(wanted.startsAt) < serverNowMs() && stored.status.state === "active" ? stored.startsAt : wanted.startsAt;
+  const texts = ({ matchers, createdBy, comment }: PostedSilence, start: string) =>
+    JSON.stringify([formatMatchers(matchers), createdBy, comment, Date.parse(start)]);
+  const hasEnd = Math.abs(Date.parse(stored.endsAt) - Date.parse(wanted.endsAt)) < END_TOLERANCE_MS;
+  if (!hasEnd || texts(stored, stored.startsAt) !== texts(wanted, startsAt)) await writeSilence(base, { ...wanted, id, startsAt }, {});
 }
 
 /** Returns the time that lies a duration such as `2h` after another, or undefined if the duration is invalid. */
