@@ -76,6 +76,16 @@ test("a silence that is changed after a lost response is stored once, as changed
   await press(page, "4h");
   await confirm(page, "Create silence");
   await expect(page.getByRole("article")).toHaveText([/second.*ends in (4h|3h5)/]);
+
+  // With other matchers, an edit expires the silence and creates another.
+  await press(page, "Edit");
+  await page.getByLabel("Matchers").fill("Other");
+  await loseNextResponse(page);
+  await press(page, "Save silence");
+  await press(page, "Merge");
+  await page.getByLabel("Duration").fill("1h");
+  await confirm(page, "Save silence");
+  await expect(page.getByRole("article")).toHaveText([/^active.*Other.*ends in (1h|5\dm)/, /^expired/]);
 });
 
 test("a second attempt does not act on the row that has taken the place of the first", async ({ page, workspace }) => {

@@ -131,6 +131,7 @@ export function useEditing<T>({ key, read, print }: Resource<T>) {
       change({
         value: merged.value,
         base: stored,
+        idempotencyKey,
         overridden: [...overridden, ...merged.conflicts.filter((_, at) => choices[at] === "mine")],
       });
     };

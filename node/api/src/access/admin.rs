@@ -85,7 +85,8 @@ pub async fn change(node: &ApiHandle, kind: &str, granted: &Granted, request: Re
         if bytes.is_empty() { Map::new() } else { crate::http::user_json::parse(&bytes).map_err(ApiError::bad_data)? };
     let unavailable = |reason: String| ApiError::new(ErrorType::Unavailable, reason);
     let now_ms = node.cluster().time().now().map_err(|e| unavailable(e.to_string()))?;
-    let Made { command, shown } = made(node, kind, fields, now_ms, idempotency::entropy(&head.headers))?;
+    let entropy = idempotency::id_bytes(&head.headers).unwrap_or_else(|| rand::rng().random());
+    let Made { command, shown } = made(node, kind, fields, now_ms, entropy)?;
     check_effect(&command)?;
     let precondition = etag::precondition(&head.headers);
     let expectation = if precondition.is_none() { None } else { condition::expect(node, granted, precondition, part_of(&command)?) };

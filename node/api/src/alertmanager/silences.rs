@@ -78,11 +78,9 @@ pub(super) async fn post(node: &ApiHandle, workspace: &str, body: Bytes, headers
         other => (!other.holds(id.as_ref().map(|_| Version(0)))).then(Vec::new),
     };
     // The leader recognizes a client's repetition by this ID.
-    let request = match &expected {
-        Some(versions) => xxhash_rust::xxh3::xxh3_128(json!([id, versions, silence]).to_string().as_bytes()).to_be_bytes(),
-        None => idempotency::entropy(headers),
-    };
-    let new_id = uuid::Builder::from_random_bytes(request).into_uuid().to_string();
+    let of_content = |versions| xxhash_rust::xxh3::xxh3_128(json!([id, versions, silence]).to_string().as_bytes()).to_be_bytes();
+    let request = idempotency::id_bytes(headers).or_else(|| expected.as_ref().map(of_content));
+    let new_id = request.map_or_else(Uuid::new_v4, |bytes| uuid::Builder::from_random_bytes(bytes).into_uuid()).to_string();
     let names_editor = id.is_some() && node.cluster().meta().get().level >= meta::LEVEL_CONSOLE;
     let editor = names_editor.then(|| change::author().unwrap_or_default().rsplit([':', '/']).next().unwrap_or_default().to_owned());
     let id = client::put_silence(node.rules(), workspace, id, new_id, silence, expected, editor).await??;

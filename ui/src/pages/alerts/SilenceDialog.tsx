@@ -1,18 +1,14 @@
 import { Button, Modal } from "@mantine/core";
-import { newIdempotencyKey } from "../../api/client";
 import { absent, useEditing, type Stored } from "../../api/editing";
 import { useSession } from "../../app/session";
 import { Loaded } from "../../components/Loaded";
 import { useDraft } from "../../lib/draft";
-import { setParams, useParam } from "../../lib/url";
+import { historyEntry, setParams, useParam } from "../../lib/url";
 import { formatMatchers } from "./matchers";
 import { narrowed, readSilence } from "./silence";
 import { fieldsOf, NEW_TIMES, printDraft, type Draft } from "./silenceDraft";
 import { SilenceForm } from "./SilenceForm";
 import type { Matcher } from "./types";
-
-/** Opens an empty form, whose address is new so that no earlier draft returns. */
-export const openNewSilence = (params: Record<string, string> = {}) => setParams({ new: newIdempotencyKey(), ...params });
 
 /** Opens the form for a new silence. With `isExact`, the matchers are the labels of one alert, and only that one is meant. */
 export function SilenceButton({ label, matchers, isExact }: { label: string; matchers: Matcher[]; isExact?: boolean }) {
@@ -21,7 +17,7 @@ export function SilenceButton({ label, matchers, isExact }: { label: string; mat
       <Button
         size="compact-xs"
         variant="subtle"
-        onClick={() => openNewSilence({ matchers: formatMatchers(matchers), exact: isExact ? "1" : "" })}
+        onClick={() => setParams({ new: "1", matchers: formatMatchers(matchers), exact: isExact ? "1" : "" })}
       >
         {label}
       </Button>
@@ -31,7 +27,7 @@ export function SilenceButton({ label, matchers, isExact }: { label: string; mat
 
 /**
  * The form of a silence, which the parameter `new`, `edit` or `recreate` opens. It belongs to the page and not to a row, so it stays open
- * when the page is reloaded or the alert resolves. Closing it discards its draft.
+ * when the page is reloaded or the alert resolves. Its draft belongs to one entry of the history, so an abandoned one does not return.
  */
 export function SilenceDialog() {
   const session = useSession();
@@ -39,7 +35,7 @@ export function SilenceDialog() {
   const [opening, edited, recreated] = [useParam("new"), useParam("edit"), useParam("recreate")];
   const [named, filter, comment] = [useParam("matchers"), useParam("filter"), useParam("comment")];
   const isExact = useParam("exact") !== "";
-  const key = edited ? `silence ${edited}` : `new silence ${opening} ${recreated || named || filter}`;
+  const key = `silence ${historyEntry()}`;
   const [, , discard] = useDraft(key, null);
   if (!(opening || edited || recreated) || !may("aps:PutAlertManagerSilences")) return null;
   // A link in a notification has its matchers in `filter`. Next to `matchers`, that parameter belongs to the list of alerts.

@@ -24,7 +24,7 @@ export function SilenceForm({ editing, close }: { editing: Editing<Draft>; close
   const write: Write<Draft> = async (value, headers, _, isRepeated) => {
     const silence = silenceOf(value);
     const response = await writeSilence(base, { ...silence, id: edited?.id }, headers);
-    if (isRepeated && !edited) await correctSilence(base, ((await response.json()) as { silenceID: string }).silenceID, silence);
+    if (isRepeated) await correctSilence(base, ((await response.json()) as { silenceID: string }).silenceID, silence);
   };
   // The dialog places the focus in a timer, and can do so before or after the form has loaded.
   const firstField = useRef<HTMLTextAreaElement>(null);

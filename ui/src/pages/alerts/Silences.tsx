@@ -12,7 +12,6 @@ import { MatcherFilter, StateFilter, useSearch } from "./Filters";
 import { usePaged } from "./GroupList";
 import { formatMatcher, formatMatchers, hasWords, valueTest, type Search } from "./matchers";
 import { extendSilence, silenceState, useSilences } from "./silence";
-import { openNewSilence } from "./SilenceDialog";
 import { SilenceSummary } from "./SilenceSummary";
 import { useClock } from "./time";
 import { REFRESH_MS, type Alert, type Matcher, type Silence } from "./types";
@@ -56,7 +55,7 @@ export function Silences() {
       <Group justify="space-between" gap="xs">
         {silences.data && <StateFilter total={found.length} counts={STATES.map((one) => [one, inState(one).length])} />}
         {may("aps:PutAlertManagerSilences") && (
-          <Button size="xs" ml="auto" onClick={() => openNewSilence()}>
+          <Button size="xs" ml="auto" onClick={() => setParams({ new: "1" })}>
             New silence
           </Button>
         )}

@@ -33,7 +33,7 @@ export function writeSilence(base: string, silence: PostedSilence, headers: Reco
 /** An end that follows from a duration moves with the time of the attempt. */
 const END_TOLERANCE_MS = 60_000;
 
-/** Makes a silence what is wanted now, in case an attempt without a response has created it from an earlier form. */
+/** Makes a silence what is wanted now, in case an attempt without a response has stored it from an earlier form. */
 export async function correctSilence(base: string, id: string, wanted: PostedSilence) {
   const { value: stored } = await readSilence(base, id);
   const startsAt = Date.parse(wanted.startsAt) < serverNowMs() && stored.status.state === "active" ? stored.startsAt : wanted.startsAt;
