@@ -218,17 +218,18 @@ test("every revert applies only to the configuration whose changes it has shown"
   }
 });
 
-/** If the browser itself replaces highlighted text, it logs that it may not copy its style. */
+/** If the browser itself replaces highlighted text, it logs that it may not copy its style. Completions would cover the buttons. */
 async function retype(editor: Locator, text: string) {
   await editor.press("ControlOrMeta+a");
   await editor.press("Delete");
   await editor.fill(text);
+  await editor.press("Escape");
 }
 
 test("typed queries outlast every other action of the page", async ({ page, workspace }) => {
   const editors = page.getByRole("textbox", { name: "PromQL expression" });
   await page.goto(`${workspace.url({}, "query")}&g0.expr=&g0.expr=&g0.expr=`);
-  for (const number of [1, 2, 3]) await editors.nth(number - 1).fill(`vector(${number})`);
+  for (const number of [1, 2, 3]) await retype(editors.nth(number - 1), `vector(${number})`);
   await page.reload();
   await page.getByRole("navigation").getByRole("link", { name: "Cost" }).click();
   await page.goBack();
@@ -253,12 +254,12 @@ test("typed queries outlast every other action of the page", async ({ page, work
   await expect(editors).toHaveText(["vector(2)", "vector(5)"]);
 
   await page.getByRole("navigation").getByRole("link", { name: "Query" }).click();
-  await editors.fill("abandoned");
+  await retype(editors, "abandoned");
   for (const name of ["Cost", "Query"]) await page.getByRole("navigation").getByRole("link", { name }).click();
   await expect(editors).toHaveText("Enter a PromQL expression");
 
   await page.goto(workspace.url({ "g0.end_input": "2026-01-01 00:00:00", "g0.step_input": "1m" }, "query"));
-  await editors.fill("vector(7)");
+  await retype(editors, "vector(7)");
   const explained = page.waitForRequest((request) => !!request.postData()?.includes("explain="));
   await page.getByRole("main").getByRole("link", { name: "Explain" }).click();
   const form = Object.fromEntries(new URLSearchParams((await explained).postData() ?? ""));
