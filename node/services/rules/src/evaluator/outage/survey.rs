@@ -70,10 +70,11 @@ impl Coverage {
         self.step_ms = self.step_ms.max(other.step_ms);
     }
 
-    /// Whether every sample up to `time_ms` is from before the last outage, although no gap shows that. A gap needs a known interval.
+    /// Whether every sample up to `time_ms` is from before the last outage, for series that show no gap because their interval is unknown.
     pub(super) fn is_outdated(&self, outage: Outage, time_ms: Timestamp) -> bool {
         let is_silent = (Timestamp::MIN + 1..outage.start_ms + LATENCY_MS).contains(&self.before_ms) && time_ms < self.after_ms;
-        is_silent && self.overdue_ms.is_some() && self.gaps.is_empty()
+        // A survey is not always read again, so only the single sample of a series counts without a later one.
+        is_silent && self.step_ms == 0 && (self.after_ms < Timestamp::MAX || self.overdue_ms == Some(self.before_ms + 1))
     }
 
     /// Returns the time around the end of the last outage in which no series has a sample, if the first scrape has ended it.
