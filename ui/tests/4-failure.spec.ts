@@ -41,10 +41,12 @@ test("a workspace is scaled after a confirmation", async ({ page, open }) => {
 });
 
 test("Home and Alerts report failing receivers until the configuration is repaired", async ({ page, cluster, open }) => {
-  const configure = (integrations: object) => {
+  const configure = (integrations: object, prefix = "") => {
     const config = { route: { receiver: "pager", group_wait: "0s" }, receivers: [{ name: "pager", ...integrations }] };
-    return cluster.send("mimir/api/v1/alerts", JSON.stringify({ alertmanager_config: JSON.stringify(config) }));
+    return cluster.send(`${prefix}mimir/api/v1/alerts`, JSON.stringify({ alertmanager_config: JSON.stringify(config) }));
   };
+  // Without a configuration of its own, `system` would send the built-in alerts that earlier tests cause to the failing receiver.
+  await configure({}, "workspaces/system/");
   await configure({ webhook_configs: [{ url: `${cluster.url}/no-such-hook` }] });
   await cluster.send("alertmanager/api/v2/alerts", [{ labels: { alertname: "Unheard" } }]);
   for (const [name, verdict] of Object.entries({
