@@ -135,12 +135,18 @@ test("every editor of text merges the change of a second user, and shows a real 
       await store(theirs);
       await save();
     };
+    // A page that is left before the response keeps its draft.
+    const saveMerged = async () => {
+      await expect(page.getByText("This draft is not saved.")).toBeVisible();
+      await save();
+      await expect(page.getByText("This draft is not saved.")).toBeHidden();
+      expect(await read()).toMatch(/typed[^]*rotated/);
+    };
     await collide(text("typed", "old"), text("old", "rotated"));
     await expect(page.getByRole("region", { name: "Their changes" }), field).toContainText("rotated");
     await press(page, "Merge");
     await expect(page.getByLabel(field)).toHaveValue(text("typed", "rotated"));
-    await save();
-    await expect.poll(read).toMatch(/typed[^]*rotated/);
+    await saveMerged();
 
     await collide(text("typed", "old"), text("rival", "rotated"));
     await expect(page.getByRole("button", { name: "Merge" })).toBeDisabled();
@@ -148,8 +154,7 @@ test("every editor of text merges the change of a second user, and shows a real 
     await press(page, "Merge");
     await open();
     await expect(page.getByRole("note").filter({ hasText: "Saving replaces" })).toContainText("rival");
-    await save();
-    await expect.poll(read).toMatch(/typed[^]*rotated/);
+    await saveMerged();
   }
   await cluster.send("access/delete-policy", { name: workspace.id });
 });
