@@ -97,6 +97,31 @@ test("a second attempt does not act on the row that has taken the place of the f
   expect(await workspace.text("ingest-rules")).toContain("second");
 });
 
+test("the refusal of a dialog stays on the page when its row vanishes", async ({ page, workspace }) => {
+  const route = "config/v1/rules/team";
+  await workspace.send(route, "name: late\nrules: [{record: old, expr: up}]");
+  await workspace.send(`${route}/late`, undefined, "DELETE");
+  await page.goto(workspace.url({ tab: "rules" }));
+  await press(page, "Show deleted groups");
+  await press(page, "Restore");
+  await workspace.send(route, "name: late\nrules: []");
+  await confirm(page, "Restore");
+  await expect(page.getByRole("alert").filter({ hasText: "Restore team / late?" })).toContainText("Nothing was restored");
+  await press(page, "Dismiss");
+  await expect(page.getByText("Nothing was restored")).toBeHidden();
+});
+
+test("a rename whose response is lost does not look like the deletion by someone else", async ({ page, workspace }) => {
+  await workspace.send("config/v1/rules/team", "name: before\nrules: []");
+  await page.goto(workspace.url({ tab: "editor", namespace: "team", group: "before" }));
+  await page.getByLabel("Rule group").fill("name: after\nrules: []");
+  await loseNextResponse(page);
+  await press(page, "Save group");
+  await confirm(page, "Save");
+  await expect(page.getByText("That may have been your own save.")).toBeVisible();
+  await expect(page.getByText("The change may have been made.")).toBeVisible();
+});
+
 test("a drop names the readers of the metric, and is applied once", async ({ page, workspace }) => {
   await workspace.write({ __name__: "doomed" }, [10, 1]);
   await workspace.send("config/v1/rules/team", "name: g\nrules: [{alert: Watcher, expr: doomed > 1}]");

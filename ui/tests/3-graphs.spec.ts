@@ -155,6 +155,12 @@ test("a page is saved, opened by link, protected from a concurrent change, and d
   const stored = async () => (await (await cluster.send(route)).json()).data.panels[0];
   expect(await stored()).toEqual({ expr: ["vector(3)"] });
   await page.getByLabel("Overwrite").check();
+  await put(cluster, route, { panels: [{ expr: ["vector(4)"] }] });
+  await press(page, "Save");
+  await expect(page.getByRole("button", { name: "Save", exact: true })).toBeEnabled();
+  await expect(page.getByLabel("Overwrite")).not.toBeChecked();
+  expect(await stored()).toEqual({ expr: ["vector(4)"] });
+  await page.getByLabel("Overwrite").check();
   await confirm(page, "Save");
   expect(await stored()).toEqual({ expr: ["vector(1)"], tab: "graph", stacked: "1", log: "1" });
 

@@ -263,6 +263,16 @@ test("typed queries outlast every other action of the page", async ({ page, work
   for (const name of ["Cost", "Query"]) await page.getByRole("navigation").getByRole("link", { name }).click();
   await expect(editors).toHaveText("Enter a PromQL expression");
 
+  await retype(editors, "vector(8)");
+  await editors.press("Enter");
+  await retype(editors, "replaced");
+  for (const query of ["vector(8)", "replaced"]) {
+    await press(page, "History");
+    await page.getByRole("menuitem", { name: query }).click();
+    await expect(editors).toHaveText(query);
+    await expect(page.getByRole("menu")).toBeHidden();
+  }
+
   await page.goto(workspace.url({ "g0.end_input": "2026-01-01 00:00:00", "g0.step_input": "1m" }, "query"));
   await retype(editors, "vector(7)");
   const explained = page.waitForRequest((request) => !!request.postData()?.includes("explain="));

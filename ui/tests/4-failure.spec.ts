@@ -1,14 +1,20 @@
 // The files share one cluster and run in the order of their names. This one is last because it kills nodes.
 import { expect } from "@playwright/test";
-import { confirm, press, test } from "./fixtures";
+import { confirm, loseNextResponse, press, test } from "./fixtures";
 
-test("a backup is started and listed", async ({ page, open }) => {
+test.use({ expectedStatuses: /^0$/ });
+
+test("a backup is started once despite a lost response, and listed", async ({ page, open, cluster }) => {
   await open("cluster");
   const backups = page.getByRole("region", { name: "Backups" });
   await press(page, "List stored backups");
   await expect(backups).toContainText("The store has no backups.");
   await press(page, "Back up now");
+  await loseNextResponse(page);
+  await page.getByRole("dialog").getByRole("button", { name: "Back up now" }).click();
+  await expect(backups).toContainText("succeeded");
   await confirm(page, "Back up now");
+  expect((await (await cluster.send("cluster/backup-jobs")).json()).data).toHaveLength(1);
   await expect(backups).toContainText("succeeded");
   await expect(
     backups

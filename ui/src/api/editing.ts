@@ -78,6 +78,8 @@ function isSameVersion<T>(one: Stored<T>, other: Stored<T>, print: Resource<T>["
   return one.etag && other.etag ? one.etag === other.etag : print(one.value) === print(other.value);
 }
 
+const isConflict = (error: unknown) => error instanceof ApiError && error.status === 412;
+
 /** Writes over `base` only. Without its ETag, the resource is read and compared first, which is not atomic. */
 async function writeOver<T>(
   { read, print }: Omit<Resource<T>, "key">,
@@ -106,7 +108,7 @@ export function useEditing<T>({ key, read, print }: Resource<T>) {
       discard();
       return body?.warnings ?? [];
     } catch (error) {
-      if (error instanceof ApiError && error.status === 412) await client.refetchQueries({ queryKey });
+      if (isConflict(error)) await client.refetchQueries({ queryKey });
       throw error;
     }
   });
@@ -149,7 +151,7 @@ export function useEditing<T>({ key, read, print }: Resource<T>) {
       outdated: isOutdated ? { base: base.value, rebase } : undefined,
       canSave: !isOutdated && (draft !== null || !stored.exists),
       isSaving: saving.isPending,
-      error: isOutdated || !draft ? null : saving.error,
+      error: (isOutdated || !draft) && isConflict(saving.error) ? null : saving.error,
       save: (write, onSaved) => {
         // The draft keeps the base of a value that was not edited, in case there is a conflict.
         const sent = { value, base, overridden, idempotencyKey: idempotencyKey ?? unusedKey };

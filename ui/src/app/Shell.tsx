@@ -6,6 +6,7 @@ import { sessionExpiry } from "../api/credentials";
 import { OutageContext, outageOf, useWorkspaceHealth } from "../api/health";
 import { signOut } from "../api/session";
 import { Denied } from "../components/Denied";
+import { FailedAction } from "../components/FailedAction";
 import { Freshness } from "../components/Freshness";
 import { ClusterVerdict, HomeVerdict, StaleReadsBanner, WorkspaceVerdict } from "../components/Health";
 import { followLink } from "../components/Link";
@@ -89,7 +90,9 @@ export function Shell() {
               <Banner health={health} />
               <StaleReadsBanner health={health} />
               <OutageContext value={outageOf(health)}>
-                <Suspense fallback={<Loading />}>{content}</Suspense>
+                <FailedAction>
+                  <Suspense fallback={<Loading />}>{content}</Suspense>
+                </FailedAction>
               </OutageContext>
             </Freshness>
           </ErrorBoundary>

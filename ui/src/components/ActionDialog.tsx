@@ -2,6 +2,7 @@ import { Button, Group, Modal, Stack } from "@mantine/core";
 import { useRef, useState, type ReactNode } from "react";
 import { newIdempotencyKey } from "../api/client";
 import { useChange } from "../api/hooks";
+import { useFailureAfterUnmount } from "./FailedAction";
 import { Form } from "./Form";
 import { Failure } from "./Loaded";
 
@@ -17,6 +18,7 @@ interface ButtonProps {
   isDangerous?: boolean;
   isPrimary?: boolean;
   onOpen?: () => void;
+  onClose?: () => void;
 }
 
 interface BodyProps {
@@ -29,10 +31,20 @@ interface BodyProps {
 
 /** A button that asks for confirmation and input before it runs an action. Both stay as they were when the dialog was opened. */
 export function ActionDialog({ action, confirm, children, ...button }: ButtonProps & BodyProps) {
+  const setFailure = useFailureAfterUnmount();
+  const watched: Action = async (...input) => {
+    setFailure();
+    try {
+      await action(...input);
+    } catch (error) {
+      setFailure({ title: button.title, message: (error as Error).message });
+      throw error;
+    }
+  };
   return (
-    <DialogButton {...button}>
+    <DialogButton {...button} onClose={() => setFailure()}>
       {(close) => (
-        <Body action={action} confirm={confirm ?? button.label} isDangerous={button.isDangerous} close={close}>
+        <Body action={watched} confirm={confirm ?? button.label} isDangerous={button.isDangerous} close={close}>
           {children}
         </Body>
       )}
@@ -42,13 +54,16 @@ export function ActionDialog({ action, confirm, children, ...button }: ButtonPro
 
 /** A button that opens a dialog. The content is mounted only while that is open. */
 export function DialogButton(props: ButtonProps & { children: (close: () => void) => ReactNode }) {
-  const { label, title, isDangerous, isPrimary, onOpen, children } = props;
+  const { label, title, isDangerous, isPrimary, onOpen, onClose, children } = props;
   const [dialog, setDialog] = useState({ isOpen: false, title, openings: 0 });
   const open = () => {
     onOpen?.();
     setDialog({ isOpen: true, title, openings: dialog.openings + 1 });
   };
-  const close = () => setDialog((current) => ({ ...current, isOpen: false }));
+  const close = () => {
+    onClose?.();
+    setDialog((current) => ({ ...current, isOpen: false }));
+  };
   return (
     <>
       <Button

@@ -34,7 +34,7 @@ export function EditStatus<T>({ editing }: { editing: Editing<T> }) {
   );
 }
 
-function Merge<T>({ value, base, stored, print, rebase, discard }: Editing<T> & NonNullable<Editing<T>["outdated"]>) {
+function Merge<T>({ value, base, stored, print, rebase, discard, error }: Editing<T> & NonNullable<Editing<T>["outdated"]>) {
   const alert = useRef<HTMLDivElement>(null);
   useEffect(() => {
     alert.current?.scrollIntoView({ block: "nearest" });
@@ -49,7 +49,7 @@ function Merge<T>({ value, base, stored, print, rebase, discard }: Editing<T> & 
   return (
     <Alert ref={alert} {...ALERT} title={`It was ${stored.exists ? "changed" : "deleted"} while you were editing`}>
       <Stack gap="xs">
-        Your draft is not saved.{" "}
+        {error ? "That may have been your own save. If not, your draft is not saved." : "Your draft is not saved."}{" "}
         {stored.exists ? "Merge their changes into it, and then save it." : "If you keep it, saving creates it again."}
         {stored.exists && <Lines title="Their changes" text={changes} />}
         {conflicts.map((conflict, index) => (

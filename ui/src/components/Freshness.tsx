@@ -47,7 +47,7 @@ export function Freshness({ children }: { children: ReactNode }) {
   return (
     <>
       {notice && (
-        <Alert role="status" variant="filled" color="orange" py="xs" className="outdated-notice">
+        <Alert role="status" variant="filled" color="orange" py="xs" className="sticky-notice">
           <b>This page is out of date.</b> {notice}
         </Alert>
       )}

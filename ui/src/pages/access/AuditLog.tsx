@@ -15,7 +15,7 @@ const KINDS = [
   { value: "", label: "All but reads", kinds: ["change", "session", "denial"] },
   { value: "change", label: "Changes", kinds: ["change"] },
   { value: "denial", label: "Denied requests", kinds: ["denial"] },
-  { value: "session", label: "Sign-ins", kinds: ["session"] },
+  { value: "session", label: "Assumed roles", kinds: ["session"] },
   { value: "read", label: "Reads", kinds: ["read"] },
   { value: "all", label: "All", kinds: [] },
 ];
@@ -77,7 +77,9 @@ export function AuditLog() {
     workspace,
     principal,
     action: session.knownActions.find((known) => known.toLowerCase().endsWith(`:${action.toLowerCase()}`)) ?? action,
-    ...times,
+    start: times.start,
+    // The table shows whole seconds.
+    end: times.end && Number(times.end) + 0.999,
     limit: RECORDS_MAX,
   };
   const records = useData<AuditRecord[]>("api/v1/audit", { params, refreshMs: false });

@@ -1,4 +1,4 @@
-import { send, preconditionOf } from "../../api/client";
+import { ApiError, send, preconditionOf } from "../../api/client";
 import { useData } from "../../api/hooks";
 import { useSession } from "../../app/session";
 import { ActionDialog } from "../../components/ActionDialog";
@@ -22,7 +22,12 @@ export function DeletedGroups() {
   const { base, may } = useSession();
   const list = useData<{ deletedGroups?: DeletedGroup[] }>(`${base}/versions`, { params: { deleted_groups: "true" }, refreshMs: false });
   const restoration = (group: DeletedGroup) => {
-    const restore = async () => send(ruleRoute(base, group.version.namespace), { yaml: group.text, headers: preconditionOf(null) });
+    const restore = async () => {
+      await send(ruleRoute(base, group.version.namespace), { yaml: group.text, headers: preconditionOf(null) }).catch((error: unknown) => {
+        const exists = error instanceof ApiError && error.status === 412;
+        throw exists ? new Error("Nothing was restored, because the namespace now has another group of this name.") : error;
+      });
+    };
     return (
       <ActionDialog label="Restore" title={`Restore ${titleOf(group)}?`} action={restore}>
         The other groups of the namespace stay as they are.

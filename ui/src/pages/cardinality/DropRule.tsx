@@ -75,7 +75,7 @@ function Draft({ draft, close }: { draft: RelabelRule; close: () => void }) {
     <Stack gap="sm">
       <TextInput
         label={draft.source_labels ? `Drop series whose ${draft.source_labels.join(";")} matches` : "Remove labels whose name matches"}
-        description="A regular expression. The rule applies to new samples from all senders; stored samples stay."
+        description="A regular expression. It applies to new samples from senders and scrapes. Stored samples stay. The results of this workspace’s own rules are never dropped, although the dry run counts them."
         value={regex}
         onChange={(event) => setRegex(event.target.value)}
       />

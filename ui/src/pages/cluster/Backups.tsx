@@ -1,9 +1,10 @@
 import { Button, Text } from "@mantine/core";
-import { send } from "../../api/client";
+import { useRef } from "react";
+import { fetchData, send } from "../../api/client";
 import { CLUSTER_REFRESH_MS } from "../../api/cluster";
 import { useData } from "../../api/hooks";
 import { useSession } from "../../app/session";
-import { ActionDialog } from "../../components/ActionDialog";
+import { ActionDialog, type Action } from "../../components/ActionDialog";
 import { DataTable } from "../../components/DataTable";
 import { Snapshot } from "../../components/Freshness";
 import { Loaded } from "../../components/Loaded";
@@ -85,13 +86,20 @@ export function Backups() {
   const jobs = useData<Job[]>("cluster/backup-jobs", { refreshMs: CLUSTER_REFRESH_MS });
   // Listing reads the backup store, and fails if none is configured.
   const isListed = useParam("backups") === "1";
+  // By the key of a request, the start of the last backup before its first attempt.
+  const before = useRef(new Map<string, string | undefined>());
+  const backUp: Action = async (_, key) => {
+    const last = (await fetchData<Job[]>("cluster/backup-jobs")).findLast(({ kind }) => kind === "create")?.started;
+    if (!before.current.has(key)) before.current.set(key, last);
+    if (before.current.get(key) === last) await send("cluster/backups", { method: "POST" });
+  };
   const actions = (
     <>
       <Button size="compact-xs" variant="subtle" onClick={() => setParams({ backups: isListed ? null : "1" })}>
         {isListed ? "Hide" : "List"} stored backups
       </Button>
       {may("flotilla:CreateBackup") && (
-        <ActionDialog label="Back up now" title="Back up the cluster?" action={() => send("cluster/backups", { method: "POST" })}>
+        <ActionDialog label="Back up now" title="Back up the cluster?" action={backUp}>
           The backup is written to the configured location.
         </ActionDialog>
       )}

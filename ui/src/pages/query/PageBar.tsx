@@ -74,22 +74,24 @@ class PageConflict extends Error {
   constructor(
     cause: string,
     readonly target: string,
+    /** The version that an overwrite replaces. Empty if the page has been deleted. */
+    readonly etag: string,
   ) {
     super(`${cause} Choose another name, or overwrite it.`);
   }
 }
 
 function SaveDialog({ page, name, etag, onOpen }: { page: Page; name: string; etag: string; onOpen: () => void }) {
-  const { save } = usePageChanges();
+  const { save, etagOf } = usePageChanges();
   const action = async (field: Fields) => {
     const target = field("name");
     const isUpdate = target === name && etag !== "";
     try {
-      await save(target, page, field("overwrite") === target ? {} : preconditionOf(isUpdate ? etag : null));
+      await save(target, page, preconditionOf(field("overwrite") === target ? field("etag") : isUpdate ? etag : null));
     } catch (error) {
       if (!(error instanceof ApiError && error.status === 412)) throw error;
       const cause = isUpdate ? "Someone has changed or deleted this page since you opened it." : "A page with this name exists.";
-      throw new PageConflict(cause, target);
+      throw new PageConflict(cause, target, await etagOf(target));
     }
   };
   const queries = normalized(page).panels.flatMap(({ expr }) => expr);
@@ -109,7 +111,10 @@ function SaveDialog({ page, name, etag, onOpen }: { page: Page; name: string; et
             ))}
           </Stack>
           {error instanceof PageConflict && (
-            <Checkbox key={error.target} name="overwrite" value={error.target} label={`Overwrite ${error.target}`} />
+            <div key={error.target + error.etag}>
+              <Checkbox name="overwrite" value={error.target} label={`Overwrite ${error.target}`} />
+              <input type="hidden" name="etag" value={error.etag} />
+            </div>
           )}
         </>
       )}

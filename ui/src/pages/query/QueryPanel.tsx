@@ -45,7 +45,8 @@ export function QueryPanel({ panel, shown, refreshSeconds, onType, onChange, onR
   const current = Math.min(focused, panel.expr.length - 1);
   const [history, setHistory] = useSessionStorage<string[]>({ key: "flotilla.history", defaultValue: [] });
   const run = (expr: string, index = current) => {
-    if (expr.trim()) setHistory([expr, ...history.filter((other) => other !== expr)].slice(0, HISTORY_MAX));
+    // A choice from Metrics or History replaces what was typed.
+    setHistory([...new Set([expr, panel.expr[index] ?? "", ...history])].filter((query) => query.trim()).slice(0, HISTORY_MAX));
     if (!isRun(panel.expr.with(index, expr))) onChange({ expr: panel.expr.with(index, expr) });
     else if (expr.trim()) void result.refetch();
   };

@@ -1,5 +1,6 @@
 import { useQuery, useQueryClient } from "@tanstack/react-query";
 import { path, send } from "../../api/client";
+import { readStored } from "../../api/editing";
 import { useSession } from "../../app/session";
 import { formatDuration, parseDuration } from "../../lib/format";
 import { setParams } from "../../lib/url";
@@ -57,6 +58,8 @@ export function usePageChanges() {
       client.setQueryData(["page", base, name], saved);
       setParams({ ...pageChanges(), page: name, etag: null });
     },
+    /** Returns the current version of a page, or an empty text if there is none. */
+    etagOf: async (name: string) => (await readStored<unknown>(routeOf(base, name), read, { blank: null })).etag ?? "",
     /** Deletes a page, but leaves its queries in the address. */
     remove: async (name: string, { page, etag }: SavedPage) => {
       await send(routeOf(base, name), { method: "DELETE", headers: { "If-Match": etag } });
