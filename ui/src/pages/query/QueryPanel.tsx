@@ -47,8 +47,10 @@ export function QueryPanel({ panel, shown, refreshSeconds, onType, onChange, onR
   const run = (expr: string, index = current) => {
     // A choice from Metrics or History replaces what was typed.
     setHistory([...new Set([expr, panel.expr[index] ?? "", ...history])].filter((query) => query.trim()).slice(0, HISTORY_MAX));
-    if (!isRun(panel.expr.with(index, expr))) onChange({ expr: panel.expr.with(index, expr) });
-    else if (expr.trim()) void result.refetch();
+    const all = panel.expr.with(index, expr);
+    if (!isRun(all)) return onChange({ expr: all });
+    onType(all);
+    if (expr.trim()) void result.refetch();
   };
   const addQuery = () => {
     setFocused(panel.expr.length);
