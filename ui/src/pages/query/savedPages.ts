@@ -1,6 +1,5 @@
 import { useQuery, useQueryClient } from "@tanstack/react-query";
 import { path, send } from "../../api/client";
-import { readStored } from "../../api/editing";
 import { useSession } from "../../app/session";
 import { formatDuration, parseDuration } from "../../lib/format";
 import { setParams } from "../../lib/url";
@@ -58,8 +57,8 @@ export function usePageChanges() {
       client.setQueryData(["page", base, name], saved);
       setParams({ ...pageChanges(), page: name, etag: null });
     },
-    /** Returns the current version of a page, or an empty text if there is none. */
-    etagOf: async (name: string) => (await readStored<unknown>(routeOf(base, name), read, { blank: null })).etag ?? "",
+    /** Returns the current version of a page, or an empty text if it cannot be read. */
+    etagOf: async (name: string) => (await send(routeOf(base, name)).catch(() => undefined))?.headers.get("ETag") ?? "",
     /** Deletes a page, but leaves its queries in the address. */
     remove: async (name: string, { page, etag }: SavedPage) => {
       await send(routeOf(base, name), { method: "DELETE", headers: { "If-Match": etag } });
