@@ -43,6 +43,8 @@ pub trait ScrapeQueues: Debug + Send + Sync {
     fn settled<'a>(&'a self, workspace: &'a str, since_ms: i64) -> BoxFuture<'a, BTreeSet<u64>>;
     /// Returns the keys of the targets that discovery has recently stopped listing. The caller must lead the workspace.
     fn gone(&self, workspace: &str) -> BTreeSet<u64>;
+    /// Returns the keys of the targets that are not [gone](Self::gone). A node remembers them across a restart.
+    fn scraped(&self, workspace: &str) -> BTreeSet<u64>;
     /// Returns the host of each target on another machine, by the key of the target.
     fn remote_hosts<'a>(&'a self, workspace: &'a str) -> BoxFuture<'a, BTreeMap<u64, Arc<str>>>;
     /// Reads the scrapes that the reachable nodes have recently been unable to write.

@@ -30,10 +30,14 @@ fn keys(list: &List) -> BTreeSet<u64> {
 }
 
 impl KnownTargets {
+    pub(crate) fn of(&self, workspace: &str) -> BTreeSet<u64> {
+        self.0.lock().get(workspace).into_iter().flat_map(BTreeMap::keys).copied().collect()
+    }
+
     /// Returns the known targets that the current list lacks.
     pub(crate) fn gone(&self, node: &ScraperHandle, workspace: &str) -> BTreeSet<u64> {
         let listed = node.lists.get(workspace).map(|list| keys(&list)).unwrap_or_default();
-        self.0.lock().get(workspace).into_iter().flat_map(BTreeMap::keys).filter(|key| !listed.contains(key)).copied().collect()
+        &self.of(workspace) - &listed
     }
 
     /// Returns all that it knows afterwards, and whether some of those are gone.

@@ -265,25 +265,46 @@ fn the_pending_time_and_the_firing_alerts_outlast_both_transitions() {
     });
 }
 
+/// A target fails after `samples` scrapes, just as an outage begins. Its first scrape after the outage still fails, and the second succeeds.
+async fn check_slow_target(cluster: &Cluster, interval_ms: i64, samples: i64, outage_ms: i64) {
+    let (monitored, [survivor, first, second]) = start_three(cluster).await;
+    monitored.add_slow_target(interval_ms).await;
+    let query = format!("/api/v1/query?query=count_over_time(up[1h])=={samples}");
+    while !call(survivor, "GET", &query, "").await.text.contains("slow") {
+        Monitored::beat(survivor, 1).await;
+    }
+    let (start_ms, recovered_ms) = (cluster.now_ms(), (outage_ms / interval_ms + 2) * interval_ms);
+    *monitored.troubles.lock() = down([TARGETS], &(start_ms..start_ms + recovered_ms - interval_ms / 2));
+    [first, second].iter().for_each(|node| node.kill());
+    sleep_until(cluster, start_ms + outage_ms).await;
+    futures::future::join(first.restart(), second.restart()).await;
+    sleep_until(cluster, start_ms + recovered_ms + 30_000).await;
+    for sent in monitored.sent() {
+        let context = format!("interval: {interval_ms}, samples: {samples}, outage: {outage_ms}, start: {start_ms}, {sent:?}");
+        assert_eq!(pages(&sent, "Down", TARGETS), [true, false], "{context}");
+        assert!((-10_000..=10_000).contains(&(sent[&key("Down", TARGETS)][1].0 - start_ms - recovered_ms)), "{context}");
+    }
+}
+
 #[test]
 fn the_only_sample_of_a_target_from_before_the_outage_resolves_nothing_after_it() {
+    scenario::run(async |cluster| check_slow_target(cluster, 60_000, 1, 185_000).await);
+}
+
+#[test]
+fn an_alert_stays_open_until_a_scrape_two_minutes_after_the_outage() {
+    scenario::run(async |cluster| check_slow_target(cluster, 150_000, 2, 190_000).await);
+}
+
+#[test]
+#[ignore = "slow"]
+fn generated_intervals_cause_no_wrong_resolution_after_the_outage() {
     scenario::run(async |cluster| {
-        let (monitored, [survivor, first, second]) = start_three(cluster).await;
-        monitored.add_slow_target().await;
-        while !call(survivor, "GET", "/api/v1/query?query=up", "").await.text.contains("slow") {
-            Monitored::beat(survivor, 1).await;
-        }
-        let start_ms = cluster.now_ms();
-        // The first scrape after the outage still fails, and the second succeeds.
-        *monitored.troubles.lock() = down([TARGETS], &(start_ms..start_ms + 270_000));
-        [first, second].iter().for_each(|node| node.kill());
-        sleep_until(cluster, start_ms + 185_000).await;
-        revive([first, second]).await;
-        for sent in monitored.sent() {
-            assert_eq!(pages(&sent, "Down", TARGETS), [true, false]);
-            let resolved_ms = sent[&key("Down", TARGETS)][1].0 - start_ms;
-            assert!((270_000..310_000).contains(&resolved_ms), "{resolved_ms}");
-        }
+        let mut random = cluster.random("interval");
+        let interval_ms = random.within(60..=240).cast_signed() * 1000;
+        // The outage is long enough for the page, and ends well before a scrape.
+        let outage_ms = interval_ms * random.within(2..=3).cast_signed() + random.within(5..=30).cast_signed() * 1000;
+        check_slow_target(cluster, interval_ms, random.within(1..=2).cast_signed(), outage_ms).await;
     });
 }
 

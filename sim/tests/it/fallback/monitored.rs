@@ -198,11 +198,11 @@ impl<'c> Monitored<'c> {
         Self { nodes: nodes.into(), ..this }
     }
 
-    /// Adds the target [`TARGETS`], which is scraped once a minute.
-    pub(super) async fn add_slow_target(&self) {
+    /// Adds the target [`TARGETS`].
+    pub(super) async fn add_slow_target(&self, interval_ms: i64) {
         let file = self.files.path().join("prometheus.yml");
         let target = format!("{{targets: ['target-{TARGETS}.invalid:80'], labels: {{instance: '{TARGETS}'}}}}");
-        let job = format!("scrape_configs: [{{job_name: slow, scrape_interval: 1m, static_configs: [{target}]}}, ");
+        let job = format!("scrape_configs: [{{job_name: slow, scrape_interval: {interval_ms}ms, static_configs: [{target}]}}, ");
         std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replace("scrape_configs: [", &job)).unwrap();
         for node in &self.nodes {
             call(*node, "POST", "/-/reload", "").await.assert_status(200);

@@ -45,6 +45,8 @@ use std::sync::Arc;
 const SILENCE_MS_MAX: i64 = 90_000;
 /// They wait at most this long while a backlog arrives.
 const WAIT_MS_MAX: i64 = 600_000;
+/// After a fallback, alerts stay open for at most this long until their targets are scraped again. It is the default lookback.
+const RESCRAPE_MS_MAX: i64 = 300_000;
 /// The time that groups have to evaluate their slots in order, after the longest wait.
 const REPLAY_MS_MAX: i64 = 60_000;
 /// An outage is forgotten this long after its end.

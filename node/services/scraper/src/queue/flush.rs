@@ -42,6 +42,10 @@ impl ScrapeQueues for ScraperHandle {
         if is_complete { self.known_targets.gone(self, workspace) } else { BTreeSet::new() }
     }
 
+    fn scraped(&self, workspace: &str) -> BTreeSet<u64> {
+        &self.known_targets.of(workspace) - &self.gone(workspace)
+    }
+
     fn remote_hosts<'a>(&'a self, workspace: &'a str) -> BoxFuture<'a, BTreeMap<u64, Arc<str>>> {
         let list = self.lists.get(workspace);
         let find = move || {

@@ -33,6 +33,10 @@ impl ScrapeQueues for StuckQueues {
         BTreeSet::new()
     }
 
+    fn scraped(&self, _: &str) -> BTreeSet<u64> {
+        BTreeSet::new()
+    }
+
     fn remote_hosts<'a>(&'a self, _: &'a str) -> BoxFuture<'a, std::collections::BTreeMap<u64, Arc<str>>> {
         Box::pin(std::future::pending())
     }

@@ -9,7 +9,7 @@ use super::monitor::Stoppage;
 use super::needs::{Need, RuleNeeds};
 use super::plan::{GroupPlan, GroupPosition, plan};
 use super::surveys::{SurveyRequest, SurveySelector, selector_text};
-use super::{Outage, REPLAY_MS_MAX, Recovery, SILENCE_MS_MAX, WAIT_MS_MAX};
+use super::{Outage, REPLAY_MS_MAX, RESCRAPE_MS_MAX, Recovery, SILENCE_MS_MAX, WAIT_MS_MAX};
 use crate::RulesHandle;
 use crate::evaluator::scheduler::Assignment;
 use crate::evaluator::slots::Schedule;
@@ -96,8 +96,10 @@ impl<'a> Gate<'a> {
         let catalog = self.catalog().await?;
         let scope = self.scope().filter(|_| !self.outages.is_empty());
         let deadline = Instant::now() + SURVEYS_TIMEOUT;
-        let request =
-            scope.map(|scope| SurveyRequest { node: self.node, scope, outages: self.outages, catalog: Arc::clone(&catalog), deadline });
+        let has_fallen_back = || self.recovery().fallback.lock().has_happened;
+        let awaits_scrapes = has_fallen_back() && self.outages.last().is_some_and(|last| position.now_ms < last.end_ms + RESCRAPE_MS_MAX);
+        let (node, outages) = (self.node, self.outages);
+        let request = scope.map(|scope| SurveyRequest { node, scope, outages, catalog: Arc::clone(&catalog), deadline, awaits_scrapes });
         let numbers = catalog.rules_of(self.id);
         let mut rules = Vec::new();
         for (number, definition) in numbers.clone().zip(&self.assignment.group.definition.rules) {
@@ -109,7 +111,6 @@ impl<'a> Gate<'a> {
                 is_alert: definition.kind == RuleKind::Alerting,
                 has_scopes: definition.kind == RuleKind::Alerting && keeps_target_labels(definition),
                 for_ms: definition.for_ms,
-                has_fallen_back: self.recovery().fallback.lock().has_happened,
                 reach_ms: starts.min().unwrap_or(0).saturating_neg(),
                 producers: producers.collect(),
                 ..RuleNeeds::default()
@@ -119,10 +120,11 @@ impl<'a> Gate<'a> {
             }
             rules.push(needs);
         }
-        // The surveys take time, in which other groups go on.
+        // The surveys take time, in which other groups go on, and a copy can hand over.
         let now_ms = self.leader.now()?;
         for (needs, rule) in rules.iter_mut().zip(&catalog.rules[numbers]) {
             let foreign = rule.producers.iter().map(|producer| &catalog.rules[*producer]).filter(|producer| producer.group != *self.id);
+            needs.has_fallen_back = has_fallen_back();
             needs.foreign_next_ms = foreign.filter_map(|producer| self.next_slot_ms(producer, now_ms)).min();
         }
         let cursors = Arc::clone(cursors);

@@ -1,9 +1,12 @@
 //! What the surveys of a rule's selectors mean for its slots. Reads no clock and does no I/O.
 
+#[cfg(test)]
+mod tests;
+
 use super::cursors::ScopeCursor;
 use super::inputs::InputWindow;
 use super::survey::{Coverage, Survey};
-use super::{Outage, SILENCE_MS_MAX};
+use super::{Outage, RESCRAPE_MS_MAX, SILENCE_MS_MAX};
 use crate::evaluator::slots::Schedule;
 use crate::evaluator::state::Cursor;
 use db_client::TargetScope;
@@ -56,6 +59,13 @@ impl Need {
         let end_ms = self.window(slot_ms).end_ms;
         let has_ended = coverage.overdue_ms.is_some_and(|overdue_ms| (overdue_ms..=self.survey.end_ms).contains(&end_ms));
         has_ended || coverage.gaps.iter().any(|gap| gap.contains(&end_ms))
+    }
+
+    /// Whether a slot precedes the first scrape of a target after an outage. It then cannot see that the scrapes in the outage have failed.
+    fn lacks_scrape(&self, scope: TargetScope, outage: Outage, slot_ms: Timestamp) -> bool {
+        let is_unknown = self.survey.scopes.is_empty() && self.survey.lacks_scrapes;
+        let rescraped_ms = if is_unknown { Some(Timestamp::MAX) } else { self.coverage(scope).map(|coverage| coverage.rescraped_ms) };
+        rescraped_ms.is_some_and(|rescraped_ms| (outage.start_ms..rescraped_ms).contains(&self.window(slot_ms).end_ms))
     }
 
     /// Whether the selector finds nothing only because the slot precedes the first scrape after an outage.
@@ -119,13 +129,12 @@ impl RuleNeeds {
     /// Returns the end of an outage whose gap lies in a window of the slot, if the alerts that fired by then must not be resolved.
     ///
     /// A restarted Prometheus cannot resolve them either, until they have fired again or have expired in Alertmanager. After a
-    /// fallback, no slot of the outage resolves one, and neither does a later slot that has only the samples from before it.
+    /// fallback, no slot of the outage resolves one, and neither does a later slot before the first scrape of its targets.
     pub(super) fn keeps_fired_by_ms(&self, scope: TargetScope, outages: &[Outage], slot: Cursor) -> Option<Timestamp> {
         let Cursor { slot_ms, interval_ms, .. } = slot;
         let outage = outages.iter().rfind(|outage| outage.start_ms < slot_ms && !outage.is_refusal()).filter(|_| self.is_alert)?;
-        let is_outdated = |(need, coverage): (&Need, &Coverage)| coverage.is_outdated(*outage, need.window(slot_ms).end_ms);
-        let lacks_samples = || slot_ms < outage.end_ms + SILENCE_MS_MAX && self.coverages(scope).any(is_outdated);
-        if self.has_fallen_back && (slot_ms <= outage.end_ms || lacks_samples()) {
+        let lacks_scrape = || self.needs.iter().any(|need| need.lacks_scrape(scope, *outage, slot_ms));
+        if self.has_fallen_back && (slot_ms <= outage.end_ms || slot_ms < outage.end_ms + RESCRAPE_MS_MAX && lacks_scrape()) {
             return Some(outage.end_ms);
         }
         let kept_ms = outage.end_ms.saturating_add(self.for_ms).min(outage.end_ms.max(outage.start_ms + EXPIRY_MS));

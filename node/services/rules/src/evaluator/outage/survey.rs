@@ -42,6 +42,8 @@ pub(super) struct Coverage {
     after_ms: Timestamp,
     /// The longest interval of a series that is not a rare push.
     step_ms: i64,
+    /// Until this time, a target that Flotilla scrapes has no sample from after the last outage.
+    pub(super) rescraped_ms: Timestamp,
 }
 
 impl Coverage {
@@ -52,6 +54,7 @@ impl Coverage {
         before_ms: Timestamp::MIN,
         after_ms: Timestamp::MAX,
         step_ms: 0,
+        rescraped_ms: Timestamp::MIN,
     };
 
     fn add_gap(&mut self, added: Range<Timestamp>) {
@@ -68,13 +71,7 @@ impl Coverage {
         self.before_ms = self.before_ms.max(other.before_ms);
         self.after_ms = self.after_ms.min(other.after_ms);
         self.step_ms = self.step_ms.max(other.step_ms);
-    }
-
-    /// Whether every sample up to `time_ms` is from before the last outage, for series that show no gap because their interval is unknown.
-    pub(super) fn is_outdated(&self, outage: Outage, time_ms: Timestamp) -> bool {
-        let is_silent = (Timestamp::MIN + 1..outage.start_ms + LATENCY_MS).contains(&self.before_ms) && time_ms < self.after_ms;
-        // A survey is not always read again, so only the single sample of a series counts without a later one.
-        is_silent && self.step_ms == 0 && (self.after_ms < Timestamp::MAX || self.overdue_ms == Some(self.before_ms + 1))
+        self.rescraped_ms = self.rescraped_ms.max(other.rescraped_ms);
     }
 
     /// Returns the time around the end of the last outage in which no series has a sample, if the first scrape has ended it.
@@ -116,6 +113,8 @@ pub(super) struct SurveyBuilder {
     targets: BTreeMap<TargetScope, TargetSeries>,
     /// The keys of the scraped targets for which no samples of the outages are on their way.
     pub(super) settled: Arc<BTreeSet<u64>>,
+    /// The keys of all scraped targets.
+    pub(super) scraped: Arc<BTreeSet<u64>>,
 }
 
 /// The result of one read of a selector. Its size depends on the number of targets, and not on that of series.
@@ -132,12 +131,21 @@ pub(super) struct Survey {
     pub(super) limit_ms: Timestamp,
     /// Whether writes may still be refused, so that further targets can begin to wait.
     pub(super) is_open: bool,
+    /// Whether a target may have yet to be scraped after the last outage. If there are no scopes, that can be any target.
+    pub(super) lacks_scrapes: bool,
+}
+
+impl Survey {
+    /// Stands for a read that has failed.
+    pub(super) fn unread() -> Self {
+        Self { lacks_scrapes: true, ..Self::default() }
+    }
 }
 
 impl SurveyBuilder {
     /// `outages` are in order, and have ended.
     pub(super) fn new(outages: Vec<Outage>, read_ms: Timestamp, offset_ms: i64) -> Self {
-        Self { outages, read_ms, offset_ms, targets: BTreeMap::new(), settled: Arc::default() }
+        Self { outages, read_ms, offset_ms, targets: BTreeMap::new(), settled: Arc::default(), scraped: Arc::default() }
     }
 
     /// The times to read.
@@ -254,8 +262,14 @@ impl SurveyBuilder {
         let end_ms = self.outages.last().map_or(Timestamp::MIN, |last| last.end_ms);
         let refusing_until_ms = self.outages.last().filter(|last| last.is_refusal()).map(|last| last.end_ms + SILENCE_MS_MAX);
         let is_open = refusing_until_ms.is_some_and(|until_ms| self.read_ms < until_ms);
-        let mut survey = Survey { targets: self.targets.len(), end_ms, is_open, ..Survey::default() };
+        let lacks_scrapes = self.targets.is_empty() && !self.scraped.is_subset(&self.settled);
+        let mut survey = Survey { targets: self.targets.len(), end_ms, is_open, lacks_scrapes, ..Survey::default() };
         for (scope, TargetSeries { mut coverage, lag, shortfalls }) in self.targets {
+            let has_ended = coverage.after_ms == Timestamp::MAX && self.settled.contains(&scope.key());
+            if self.scraped.contains(&scope.key()) && !has_ended {
+                coverage.rescraped_ms = coverage.after_ms;
+                survey.lacks_scrapes |= coverage.after_ms == Timestamp::MAX;
+            }
             // A wait that has ended does not begin again.
             let backlog = match previous.filter(|previous| previous.scopes.contains_key(&scope)) {
                 _ if self.settled.contains(&scope.key()) => None,

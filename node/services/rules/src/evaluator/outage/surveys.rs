@@ -34,12 +34,18 @@ pub(super) struct Surveys {
     settled: tokio::sync::Mutex<Option<SettledTargets>>,
 }
 
-/// The last answer of [`ScrapeQueues::settled`](db_client::scrape::ScrapeQueues::settled).
+/// The last answers of [`ScrapeQueues`](db_client::scrape::ScrapeQueues).
 #[derive(Debug)]
 struct SettledTargets {
     since_ms: Timestamp,
     asked_at: Instant,
-    keys: Arc<BTreeSet<u64>>,
+    keys: TargetKeys,
+}
+
+#[derive(Clone, Debug, Default)]
+struct TargetKeys {
+    settled: Arc<BTreeSet<u64>>,
+    scraped: Arc<BTreeSet<u64>>,
 }
 
 #[derive(Debug)]
@@ -68,6 +74,8 @@ pub(super) struct SurveyRequest<'a> {
     pub(super) catalog: Arc<RuleCatalog>,
     /// The group goes on without the surveys that are not read by then.
     pub(super) deadline: Instant,
+    /// Whether alerts stay open until their targets are scraped again, so that a survey without those scrapes is renewed.
+    pub(super) awaits_scrapes: bool,
 }
 
 /// A selector to survey.
@@ -109,8 +117,10 @@ impl Surveys {
             let previous = entry.previous.take().filter(|_| start_ms(&entry.outages) == start_ms(request.outages));
             *entry = SurveyEntry { previous, ..SurveyEntry::new(request.outages) };
         }
-        let is_final =
-            |survey: &Survey| entry.failures >= FAILURES_MAX || survey.awaited.is_empty() && !survey.is_open && !selector.may_grow;
+        let is_final = |survey: &Survey| {
+            let has_no_wait = entry.failures >= FAILURES_MAX || survey.awaited.is_empty() && !survey.is_open && !selector.may_grow;
+            has_no_wait && !(request.awaits_scrapes && survey.lacks_scrapes)
+        };
         if let Some(survey) = entry.survey.clone().filter(|survey| is_final(survey) || Instant::now() < entry.next_read) {
             return Ok(survey);
         }
@@ -122,9 +132,9 @@ impl Surveys {
         let read = async {
             let _permit = self.reads.acquire().await;
             // This precedes the read, so that the read sees all samples of the settled targets.
-            let settled = self.settled_targets(request).await;
+            let TargetKeys { settled, scraped } = self.target_keys(request).await;
             let mut builder = SurveyBuilder::new(outages, request.node.metadata.time().latest(), offset_ms);
-            builder.settled = settled;
+            (builder.settled, builder.scraped) = (settled, scraped);
             read(request, selector.matchers, builder).await.map_err(CallError::unavailable)
         };
         let survey = match tokio::time::timeout_at(request.deadline, read)
@@ -146,7 +156,7 @@ impl Surveys {
                 }
                 let workspace = &request.scope.workspace.record.id;
                 tracing::warn!(workspace, %error, "cannot find the samples that an outage has delayed, so rules do not wait for them");
-                Survey::default()
+                Survey::unread()
             }
         };
         entry.first_read_ms = Some(first_read_ms);
@@ -159,18 +169,22 @@ impl Surveys {
         Ok(Arc::clone(entry.survey.insert(survey)))
     }
 
-    /// Returns the scraped targets that need no wait. The other workspaces that a rule reads may have targets with the same labels.
-    async fn settled_targets(&self, request: &SurveyRequest<'_>) -> Arc<BTreeSet<u64>> {
-        let has_ended = |last: &&Outage| last.end_ms != Outage::ONGOING && !last.is_refusal() && request.scope.sources.is_empty();
+    /// Returns the scraped targets, and those that need no wait. The other workspaces that a rule reads may have targets with the same labels.
+    async fn target_keys(&self, request: &SurveyRequest<'_>) -> TargetKeys {
+        let has_ended = |last: &&Outage| last.end_ms != Outage::ONGOING && request.scope.sources.is_empty();
         let queues = request.node.scrape_queues.get().and_then(Weak::upgrade);
-        let Some((last, queues)) = request.outages.last().filter(has_ended).zip(queues) else { return Arc::default() };
+        let Some((last, queues)) = request.outages.last().filter(has_ended).zip(queues) else { return TargetKeys::default() };
         let mut known = self.settled.lock().await;
         if let Some(known) = known.as_ref().filter(|known| known.since_ms == last.end_ms && known.asked_at.elapsed() < PAUSE) {
-            return Arc::clone(&known.keys);
+            return known.keys.clone();
         }
-        let keys = tokio::time::timeout(PROBE_TIMEOUT, queues.settled(&request.scope.workspace.record.id, last.end_ms)).await;
-        let answer = SettledTargets { since_ms: last.end_ms, asked_at: Instant::now(), keys: keys.unwrap_or_default().into() };
-        Arc::clone(&known.insert(answer).keys)
+        let workspace = &request.scope.workspace.record.id;
+        let settled = match last.is_refusal() {
+            true => BTreeSet::new(),
+            false => tokio::time::timeout(PROBE_TIMEOUT, queues.settled(workspace, last.end_ms)).await.unwrap_or_default(),
+        };
+        let keys = TargetKeys { settled: settled.into(), scraped: queues.scraped(workspace).into() };
+        known.insert(SettledTargets { since_ms: last.end_ms, asked_at: Instant::now(), keys }).keys.clone()
     }
 
     /// Completes a survey, and notes the targets whose lag has shrunk.
