@@ -7,7 +7,7 @@ use super::{
 };
 use model::Labels;
 use model::labels::METRIC_NAME;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// How long a resolved alert is kept, so that it can be sent again.
@@ -69,6 +69,8 @@ pub struct Outcome {
     pub samples: Vec<Sample>,
     /// The series of these metrics that ended, and get a stale marker at the same time.
     pub stale: Vec<Labels>,
+    /// The keys of the alerts that are not in the result, and fire only because of [`Treatment::Keep`].
+    pub kept: BTreeSet<u64>,
     /// Why the evaluation failed. The other fields still apply: a rule that exceeds its limit loses all its alerts.
     pub error: Option<EvalError>,
     /// Labels and annotations whose value is the error of their template.
@@ -103,7 +105,8 @@ impl RuleState {
             match present.remove(&key) {
                 found if treatment == Treatment::Leave => step.active += usize::from(found.is_some()),
                 None if treatment == Treatment::Keep && alert.state() == AlertState::Firing => {
-                    step.change(key, alert, Some(alert.lifecycle))
+                    step.outcome.kept.insert(key);
+                    step.change(key, alert, Some(alert.lifecycle));
                 }
                 Some(expanded) if alert.state() == AlertState::Inactive => step.start(expanded),
                 Some(expanded) => step.refresh(key, alert, expanded),
@@ -115,11 +118,10 @@ impl RuleState {
             let evaluated = || self.alerts_from(0).filter(|(_, alert)| treatment_of(&alert.labels) != Treatment::Leave);
             return Outcome {
                 changes: evaluated().map(|(key, _)| Change::Remove { key }).collect(),
-                samples: Vec::new(),
                 stale: active_series(rule, evaluated().map(|(_, alert)| alert)),
                 error: Some(EvalError::TooManyAlerts { limit: evaluation.limit, alerts: step.active }),
                 template_failures: expander.failures,
-                omissions: Omissions::default(),
+                ..Outcome::default()
             };
         }
         step.outcome

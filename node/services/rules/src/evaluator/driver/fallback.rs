@@ -149,7 +149,10 @@ fn is_complete(running: &Running, now_ms: Timestamp) -> bool {
 }
 
 /// Leaves a trace of this slot in the alerts that a repetition of earlier slots would otherwise fire again, or take for unseen.
-fn protect_from_replay(alerts: &RuleState, FallbackResult { result, turn, .. }: &mut FallbackResult, slot_ms: Timestamp, marking: Marking) {
+///
+/// An alert that is only kept open gets none. Its handover would otherwise reopen an incident that the group has seen end.
+fn protect_from_replay(alerts: &RuleState, evaluated: &mut FallbackResult, slot_ms: Timestamp, marking: Marking) {
+    let FallbackResult { result, turn, kept, .. } = evaluated;
     let is_recent = |key: &u64| alerts.get(*key).and_then(|alert| alert.lifecycle.resolved_at_ms) > Some(slot_ms - REPLAYED_MS_MAX);
     if result.stats.omissions.is_empty() {
         result.changes.retain(|change| !matches!(change, Change::Remove { key } if is_recent(key)));
@@ -159,20 +162,41 @@ fn protect_from_replay(alerts: &RuleState, FallbackResult { result, turn, .. }: 
         Change::Put(alert) => Some(alert.key()),
         Change::Annotations { .. } | Change::Value { .. } => None,
     };
-    let changed: BTreeSet<u64> = result.changes.iter().filter_map(key_of).collect();
+    let unmarked: BTreeSet<u64> = result.changes.iter().filter_map(key_of).chain(kept.iter().copied()).collect();
     let mark = |alert: &Alert| {
         let is_timed =
             alert.state() == AlertState::Pending || alert.state() == AlertState::Firing && alert.lifecycle.keep_firing_since_ms.is_some();
-        let is_unmarked = match marking {
+        let needs_mark = match marking {
             Marking::Timed => is_timed && alert.lifecycle.changed_ms <= Some(slot_ms - MARK_INTERVAL_MS),
             Marking::All => alert.state() != AlertState::Inactive,
         };
         // The cursor does not show a new leader that a late page has been sent.
         let late =
             alert.lifecycle.late.filter(|notice| alert.state() == AlertState::Firing || slot_ms <= notice.shown_until_ms + LATE_SLOT_MS);
-        let is_evaluated = || !changed.contains(&alert.key()) && turn.of(&alert.labels).is_some() && alerts.is_due(&alert.labels, slot_ms);
-        ((is_unmarked || late != alert.lifecycle.late) && is_evaluated())
+        let is_evaluated = || !unmarked.contains(&alert.key()) && turn.of(&alert.labels).is_some() && alerts.is_due(&alert.labels, slot_ms);
+        ((needs_mark || late != alert.lifecycle.late) && is_evaluated())
             .then(|| Change::Lifecycle { key: alert.key(), lifecycle: Lifecycle { late, ..alert.lifecycle } })
     };
     result.changes.extend(alerts.alerts().filter(|_| result.stats.error.is_none()).filter_map(mark));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::super::outage::Shortage;
+    use super::*;
+    use model::Labels;
+
+    #[test]
+    fn a_copy_marks_no_alert_that_it_only_keeps_open() {
+        let lifecycle = Lifecycle { fired_at_ms: Some(0), changed_ms: Some(0), ..Lifecycle::default() };
+        let alert = |id| Alert { labels: Labels::from_pairs([("id", id)]), annotations: Default::default(), value_bits: 0, lifecycle };
+        let (seen, kept, mut alerts) = (alert("seen"), alert("kept"), RuleState::default());
+        let turn = Shortage::default().turn(false);
+        let mut evaluated = FallbackResult { turn, kept: BTreeSet::from([kept.key()]), ..FallbackResult::default() };
+        let marked = Change::Lifecycle { key: seen.key(), lifecycle };
+        alerts.apply(Change::Put(seen));
+        alerts.apply(Change::Put(kept));
+        protect_from_replay(&alerts, &mut evaluated, 10_000, Marking::All);
+        assert_eq!(evaluated.result.changes, [marked]);
+    }
 }

@@ -11,7 +11,7 @@ use alerting::rules::{AlertLoad, Outcome, Rule, RuleKind, Sample};
 use model::Labels;
 use rule_definitions::definition::Group;
 use rule_definitions::settings;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -21,6 +21,8 @@ use tokio::time::Instant;
 pub(in crate::evaluator) struct FallbackResult {
     pub(in crate::evaluator) result: RuleResult,
     pub(in crate::evaluator) turn: RuleTurn,
+    /// See [`Outcome::kept`].
+    pub(in crate::evaluator) kept: BTreeSet<u64>,
     /// Why all or some of its results are frozen.
     pub(in crate::evaluator) wait: Option<SlotWait>,
 }
@@ -48,7 +50,8 @@ pub(in crate::evaluator) async fn evaluate(
             continue;
         }
         let mut result = RuleResult::default();
-        let evaluated = run.rule(index, &mut Duration::default(), &mut result).await;
+        let mut evaluated = run.rule(index, &mut Duration::default(), &mut result).await;
+        let kept = evaluated.as_mut().map(|outcome| std::mem::take(&mut outcome.kept)).unwrap_or_default();
         let (turn, _work) = (run.turn.take().unwrap_or_default(), std::mem::take(&mut run.work));
         if role.feeds_alerts {
             reader.note_turn(group.compiled[index].key, &turn);
@@ -60,7 +63,7 @@ pub(in crate::evaluator) async fn evaluate(
             Err(unavailable) => return Err(unavailable),
         }
         result.stats.duration = began.elapsed();
-        results[index] = FallbackResult { result, turn, wait: run.wait.take() };
+        results[index] = FallbackResult { result, turn, kept, wait: run.wait.take() };
     }
     Ok(results)
 }
