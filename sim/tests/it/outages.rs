@@ -134,6 +134,8 @@ async fn compare<const N: usize>(
     mut files: Vec<(String, String)>,
     faults: impl AsyncFnOnce(&Site<'_>, &mut Random),
 ) -> Run {
+    // Those rules have no offset. If a slot fell between the taking and the sending of a sample, no server could match the ideal one.
+    let lead_ms = if files.is_empty() { 0 } else { 1000 };
     files.push(("main".to_owned(), rules()));
     let mut random = cluster.random(&format!("outages of {N} nodes"));
     let folder = tempfile::tempdir().unwrap();
@@ -155,7 +157,7 @@ async fn compare<const N: usize>(
     ];
     let nodes: [Node<'_>; N] = cluster.start(&flags).await;
     wait_level(&nodes).await;
-    let senders = Sender::all(cluster.now_ms(), &mut random);
+    let senders = Sender::all(cluster.now_ms(), lead_ms, &mut random);
     let site = Site { cluster, senders, serving: RefCell::new(nodes.to_vec()), outages: RefCell::default() };
     let script = async {
         site.sleep(20).await;

@@ -122,6 +122,8 @@ pub(super) struct Sender {
     /// When it takes its samples.
     times_ms: Vec<i64>,
     lag_ms: i64,
+    /// How far its clock is ahead.
+    lead_ms: i64,
     /// `None` if it drops what it cannot send.
     backoff_max: Option<Duration>,
     batch_samples: usize,
@@ -136,7 +138,7 @@ pub(super) struct Sender {
 
 impl Sender {
     /// Returns one sender of each kind.
-    pub(super) fn all(now_ms: i64, random: &mut Random) -> Vec<Self> {
+    pub(super) fn all(now_ms: i64, lead_ms: i64, random: &mut Random) -> Vec<Self> {
         let mut new = |job, instance, intervals_s: [u64; 2], backoff_max_s: Option<u64>| {
             let mut times_ms = vec![now_ms - 60_000 - random.within(0..=intervals_s[0] * 1000) as i64];
             while let Some(last_ms) = times_ms.last().copied().filter(|last_ms| *last_ms < now_ms + LENGTH_MS) {
@@ -148,6 +150,7 @@ impl Sender {
                 signal: Signal::new(now_ms, random),
                 times_ms,
                 lag_ms: 0,
+                lead_ms,
                 backoff_max: backoff_max_s.map(Duration::from_secs),
                 batch_samples: random.within(2..=12) as usize,
                 is_newest_first: random.chance(25),
@@ -162,7 +165,7 @@ impl Sender {
             new(AGENTS, "mortal", [10, 10], Some(30)),
             new("batch", "irregular", [3, 25], None),
             new("batch", "rare", [150, 150], None),
-            Self { lag_ms: 70_000, is_newest_first: false, ..new("batch", "lagging", [10, 10], Some(5)) },
+            Self { lag_ms: 70_000, lead_ms: 0, is_newest_first: false, ..new("batch", "lagging", [10, 10], Some(5)) },
             new("visitors", "visitor", [5, 5], Some(5)),
         ];
         let arrives_ms = now_ms + random.within(0..=300_000) as i64;
@@ -173,7 +176,7 @@ impl Sender {
 
     /// It takes no more samples, and sends no stale markers.
     pub(super) fn die(&self) {
-        self.died_ms.set(self.died_ms.get().min(SimClock::default().now_ms()));
+        self.died_ms.set(self.died_ms.get().min(SimClock::default().now_ms() + self.lead_ms));
     }
 
     fn taken(&self, until_ms: i64) -> &[i64] {
@@ -213,7 +216,7 @@ impl Sender {
         let mut held_until_ms = NEVER;
         loop {
             site.cluster.sleep(pause + random.millis(0, pause.as_millis() as u64 / 10)).await;
-            let taken = self.taken(site.cluster.now_ms() - self.lag_ms).iter().skip(sent + queue.len());
+            let taken = self.taken(site.cluster.now_ms() + self.lead_ms - self.lag_ms).iter().skip(sent + queue.len());
             queue.extend(taken.map(|time_ms| (*time_ms, self.signal.value(metric, *time_ms))));
             held = if site.cluster.now_ms() < held_until_ms { held } else { 0 };
             let count = (queue.len() - held).min(self.batch_samples);
