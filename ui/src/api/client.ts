@@ -17,6 +17,9 @@ export class ApiError extends Error {
   }
 }
 
+/** Whether a conditional change was refused, because the resource has changed since it was read. */
+export const isConflict = (error: unknown) => error instanceof ApiError && error.status === 412;
+
 export type Params = Record<string, string | string[] | number | undefined>;
 
 export interface Options {

@@ -3,7 +3,7 @@ import { useEffect } from "react";
 import { useSession } from "../app/session";
 import { useDraft } from "../lib/draft";
 import { merge, type Choice, type Conflict } from "../lib/merge";
-import { ApiError, newIdempotencyKey, preconditionOf, send, type Params } from "./client";
+import { ApiError, isConflict, newIdempotencyKey, preconditionOf, send, type Params } from "./client";
 import { useChange } from "./hooks";
 
 /** A version of a resource. The value of one that does not exist is what its editor starts with. */
@@ -77,8 +77,6 @@ function isSameVersion<T>(one: Stored<T>, other: Stored<T>, print: Resource<T>["
   if (!one.exists || !other.exists) return one.exists === other.exists;
   return one.etag && other.etag ? one.etag === other.etag : print(one.value) === print(other.value);
 }
-
-const isConflict = (error: unknown) => error instanceof ApiError && error.status === 412;
 
 /** Writes over `base` only. Without its ETag, the resource is read and compared first, which is not atomic. */
 async function writeOver<T>(

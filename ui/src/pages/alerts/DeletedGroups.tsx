@@ -1,4 +1,4 @@
-import { ApiError, send, preconditionOf } from "../../api/client";
+import { isConflict, send, preconditionOf } from "../../api/client";
 import { useData } from "../../api/hooks";
 import { useSession } from "../../app/session";
 import { ActionDialog } from "../../components/ActionDialog";
@@ -24,7 +24,7 @@ export function DeletedGroups() {
   const restoration = (group: DeletedGroup) => {
     const restore = async () => {
       await send(ruleRoute(base, group.version.namespace), { yaml: group.text, headers: preconditionOf(null) }).catch((error: unknown) => {
-        const exists = error instanceof ApiError && error.status === 412;
+        const exists = isConflict(error);
         throw exists ? new Error("Nothing was restored, because the namespace now has another group of this name.") : error;
       });
     };

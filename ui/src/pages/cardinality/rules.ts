@@ -1,4 +1,4 @@
-import { ApiError, send } from "../../api/client";
+import { isConflict, send } from "../../api/client";
 import { useData } from "../../api/hooks";
 import { useSession } from "../../app/session";
 import { attempt } from "../../lib/attempt";
@@ -68,7 +68,7 @@ export async function editRules(base: string, edit: (rules: RelabelRule[]) => Re
       await send(`${base}/ingest-rules`, { method: "PUT", json, headers: tag === null ? {} : { "If-Match": tag } });
       return;
     } catch (error) {
-      if (!(error instanceof ApiError && error.status === 412) || count === ATTEMPTS_MAX) throw error;
+      if (!isConflict(error) || count === ATTEMPTS_MAX) throw error;
     }
   }
 }

@@ -1,7 +1,7 @@
 import { Badge, Button, Checkbox, Group, Modal, Stack, Text, TextInput, Title } from "@mantine/core";
 import { useDisclosure } from "@mantine/hooks";
 import { useState } from "react";
-import { ApiError, preconditionOf } from "../../api/client";
+import { isConflict, preconditionOf } from "../../api/client";
 import { useSession } from "../../app/session";
 import { ActionDialog, type Fields } from "../../components/ActionDialog";
 import { Link } from "../../components/Link";
@@ -89,7 +89,7 @@ function SaveDialog({ page, name, etag, onOpen }: { page: Page; name: string; et
     try {
       await save(target, page, preconditionOf(field("overwrite") === target ? field("etag") : isUpdate ? etag : null));
     } catch (error) {
-      if (!(error instanceof ApiError && error.status === 412)) throw error;
+      if (!isConflict(error)) throw error;
       const cause = isUpdate ? "Someone has changed or deleted this page since you opened it." : "A page with this name exists.";
       throw new PageConflict(cause, target, await etagOf(target));
     }

@@ -1,5 +1,5 @@
 import { Group } from "@mantine/core";
-import { ApiError, path, send, preconditionOf } from "../../api/client";
+import { isConflict, path, send, preconditionOf } from "../../api/client";
 import { useData } from "../../api/hooks";
 import { useSession } from "../../app/session";
 import { ActionDialog, DialogButton, type Fields } from "../../components/ActionDialog";
@@ -126,7 +126,7 @@ function VersionActions(version: Version) {
         <ActionDialog label="Revert" title={`Revert ${nameOf(version)} to version ${version.id}?`} action={revert}>
           {(error) => (
             <>
-              {error instanceof ApiError && error.status === 412 && <b>Nothing was reverted. Check the changes again.</b>}
+              {isConflict(error) && <b>Nothing was reverted. Check the changes again.</b>}
               <VersionText id={version.id} hasText={false} />
             </>
           )}
