@@ -52,10 +52,15 @@ test("targets show their health, their errors and their relabeling, and the rule
     await page.getByLabel("Search by").fill("owner=b");
     await page.keyboard.press("Enter");
     await expect(rows).toHaveCount(1);
+    const hint = page.getByText("Only = compares a label");
+    await page.getByLabel("Search by").fill("owner!=b");
+    await page.keyboard.press("Enter");
+    await expect(hint).toBeVisible();
     for (const [search, found] of Object.entries({ 'owner="<b>a</b>"': /<b>a/, '{job="teams", owner="b"}': /404/ })) {
       await page.getByLabel("Search by").fill(search);
       await page.keyboard.press("Enter");
       await expect(rows).toHaveText([found]);
+      await expect(hint).toBeHidden();
     }
     await press(page, "Steps");
     await expect(page.getByRole("region", { name: "Step 1" })).toContainText('+ owner="b"');

@@ -12,6 +12,7 @@ import { PoolSection } from "./PoolSection";
 import { filterParams, matching, REFRESH_MS, type Filter, type Pool, type Targets } from "./types";
 
 const POOLS_SHOWN = 100;
+const OTHER_OPERATOR = /(^|[\s{,])\w+(!=|[=!]~)/;
 
 const CHOICES = [
   { value: "", label: "All active" },
@@ -42,6 +43,7 @@ export default function TargetsPage() {
           placeholder="job=node timed out"
           style={{ flex: "1 1 18rem" }}
           value={filter.search}
+          error={OTHER_OPERATOR.test(filter.search) && "Only = compares a label. This is searched as text."}
           onCommit={(search) => setParams({ search })}
         />
         <NativeSelect label="Show" data={CHOICES} value={filter.show} onChange={(event) => setParams({ show: event.target.value })} />
