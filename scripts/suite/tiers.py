@@ -37,7 +37,8 @@ class Part:
 class Seeds:
     """The seeds of the tests that take one."""
 
-    gate: list[int]
+    # The fixed seeds of the gate, by selector.
+    gate: dict[str, list[int]]
     # The number of fresh seeds in the deep run, by selector.
     deep: dict[str, int]
     # The seeds that once failed, by selector.
@@ -45,7 +46,8 @@ class Seeds:
 
     def in_gate(self, test: Test) -> list[int]:
         failed = [seed for selector, seeds in self.failed.items() if selects(selector, test) for seed in seeds]
-        return sorted({*(self.gate if test.takes_seed else []), *failed})
+        fixed = next((seeds for selector, seeds in self.gate.items() if test.takes_seed and selects(selector, test)), [])
+        return sorted({*fixed, *failed})
 
     def count_in_deep_run(self, test: Test) -> int:
         return next((count for selector, count in self.deep.items() if selects(selector, test)), 0)
@@ -81,7 +83,7 @@ class Tiers:
             elif test.takes_seed and not self.seeds.count_in_deep_run(test):
                 problems.append(f"{test} has no number of seeds")
         tables = [table for part in [*self.gate.values(), *self.deep.values()] for table in (part.tests, part.without)]
-        for table in [*tables, {SIMULATION: [*self.seeds.deep, *self.seeds.failed]}]:
+        for table in [*tables, {SIMULATION: [*self.seeds.gate, *self.seeds.deep, *self.seeds.failed]}]:
             for program, selectors in table.items():
                 own = [test for test in tests if test.program == program]
                 problems += [f"{program} {one} matches no test" for one in selectors if not any(selects(one, test) for test in own)]

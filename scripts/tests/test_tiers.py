@@ -7,7 +7,9 @@ from suite.catalog import Test
 from suite.tiers import TierError, Tiers
 
 RULES = """
-seeds = { gate = [1, 2], failed = { "outages::generated_*" = [77], "outages::short" = [5] }, deep = { "*generated_*" = 20 } }
+seeds.gate = { "*_for_hours" = [], "*" = [1, 2] }
+seeds.failed = { "outages::generated_*" = [77], "outages::short" = [5] }
+seeds.deep = { "*generated_*" = 20 }
 gate.conformance = {}
 gate.simulation.tests."sim::it" = ["*"]
 deep.rules.tests."sim::it" = ["outages"]
@@ -17,7 +19,8 @@ deep.api.tests."node::it" = ["*reads"]
 """
 SHORT = Test("sim::it", "outages::short")
 GENERATED = Test("sim::it", "outages::generated_faults")
-TESTS = [SHORT, GENERATED, Test("node::it", "cold::a"), Test("node::it", "cold_reads::a")]
+COSTLY = Test("sim::it", "outages::generated_faults_for_hours")
+TESTS = [SHORT, GENERATED, COSTLY, Test("node::it", "cold::a"), Test("node::it", "cold_reads::a")]
 
 
 class Assignment(unittest.TestCase):
@@ -42,6 +45,7 @@ class Assignment(unittest.TestCase):
     def test_the_gate_runs_the_fixed_seeds_and_those_that_failed(self) -> None:
         self.assertEqual(self.tiers.seeds.in_gate(GENERATED), [1, 2, 77])
         self.assertEqual(self.tiers.seeds.in_gate(SHORT), [5])
+        self.assertEqual(self.tiers.seeds.in_gate(COSTLY), [77])
 
     def test_a_test_in_no_part_or_in_two_is_an_error(self) -> None:
         for name, problem in [("new::a", "is in no tier"), ("cold_new_reads::a", "is in storage and api")]:

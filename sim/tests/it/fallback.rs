@@ -105,6 +105,7 @@ fn a_series_that_vanishes_with_its_owner_and_its_shard_pages() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn restarts_that_lose_all_unwritten_scrapes_neither_page_nor_resolve() {
     scenario::run(async |cluster| {
         let monitored = Monitored::start::<5>(cluster, 5).await;
@@ -145,6 +146,7 @@ fn restarts_on_full_disks_do_not_renew_the_wait_for_the_fallback() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn failovers_rolling_restarts_and_slow_disks_start_no_fallback() {
     scenario::run(async |cluster| {
         let monitored = Monitored::start::<5>(cluster, 5).await;

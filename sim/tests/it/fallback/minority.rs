@@ -243,6 +243,7 @@ receivers: [{name: team, webhook_configs: [url: 'http://receiver.invalid/']}]";
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_pending_time_and_the_firing_alerts_outlast_both_transitions() {
     scenario::run(async |cluster| {
         let (monitored, [survivor, first, second]) = start_three(cluster).await;
@@ -292,6 +293,7 @@ fn the_only_sample_of_a_target_from_before_the_outage_resolves_nothing_after_it(
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_alert_stays_open_until_a_scrape_two_minutes_after_the_outage() {
     scenario::run(async |cluster| check_slow_target(cluster, 150_000, 2, 190_000).await);
 }

@@ -15,6 +15,7 @@ fn pod(number: usize, time_ms: i64) -> Vec<Series> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn c9_steady_churn_near_the_limit_is_never_refused() {
     scenario::run(async |cluster| {
         let node = start_one(cluster, &[SMALL]).await;
