@@ -13,6 +13,8 @@ use std::sync::Arc;
 
 /// What escaping a value costs besides its bytes: the memory of its nodes.
 const VALUE_STEPS: usize = 24;
+/// What a piece of markup costs besides its bytes: the memory of its node.
+const PIECE_STEPS: usize = 12;
 /// The escaper takes quadratic time in a piece of markup at worst, so markup is cut into pieces of about this size.
 const PIECE_BYTES: usize = 512;
 /// What `${` costs: the escaper copies the nesting of JavaScript template literals with each context.
@@ -46,7 +48,7 @@ impl<'a> Document<'a> {
             let (piece, tail) = rest.split_at(cut.map_or(rest.len(), |offset| PIECE_BYTES + offset + 1));
             let boundaries = piece.bytes().filter(|byte| b"<\"'`/(){}".contains(byte)).count();
             self.budget.bytes(piece.len().saturating_mul(boundaries) / 16)?;
-            self.budget.steps(4 + INTERPOLATION_STEPS * piece.matches("${").count())?;
+            self.budget.steps(PIECE_STEPS + INTERPOLATION_STEPS * piece.matches("${").count())?;
             self.nodes
                 .push(Node::Text(TextNode { pos: POS, text: if piece.len() == text.len() { Arc::clone(text) } else { piece.into() } }));
             rest = tail;

@@ -43,6 +43,15 @@ fn endless_work_uses_up_the_steps() {
 }
 
 #[test]
+fn short_pieces_of_markup_pay_for_their_memory() {
+    let source = "{{range 2000}}a{{end}}";
+    assert_eq!(cause(source, true), ExecuteCause::TooManySteps { steps_max: LIMITS.steps_max });
+    let length = |source, is_html| run(&parse::parse("", source, Functions::Alertmanager).unwrap(), is_html).unwrap().len();
+    assert_eq!(length(source, false), 2000);
+    assert_eq!(length("{{range 450}}{{1}}a{{end}}", true), 900);
+}
+
+#[test]
 fn texts_and_output_are_bounded() {
     for source in [
         r#"{{$x := "ab"}}{{range 60}}{{$x = print $x $x}}{{end}}"#,
