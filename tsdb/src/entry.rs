@@ -46,6 +46,7 @@ mod continuing;
 mod delete;
 mod forget;
 mod ha;
+mod limits;
 mod origin;
 mod rejected;
 #[cfg(test)]
@@ -66,6 +67,8 @@ pub(crate) use delete::{put_matchers, read_matchers};
 pub(crate) use forget::{ForgetSeries, encode_id_range, id_ranges, read_id_range};
 pub(crate) use ha::{InheritElections, follow_election};
 pub use ha::{inherit_elections, set_ha_keep_unmatched};
+pub use limits::{Limits, set_limits};
+pub(crate) use limits::{put_limits, read_limits};
 pub(crate) use origin::LeftOut;
 pub use origin::{Origin, Twin};
 pub(crate) use rejected::RejectedRows;
@@ -187,34 +190,6 @@ pub(crate) struct Created<'a> {
     pub(crate) placement: u64,
     /// Label region, see [`crate::rows::walk_labels`].
     pub(crate) labels: &'a [u8],
-}
-
-/// The settings of judgement that a workspace may change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
-    /// Counts up; an entry with a version not above the last is a no-op.
-    pub version: u64,
-    /// How far behind entry time a sample older than its series' newest may be, in milliseconds.
-    pub out_of_order_window_ms: i64,
-    /// How far behind entry time a series' new newest sample may be, in milliseconds.
-    pub late_window_ms: i64,
-    /// Age after which samples are dropped, in milliseconds.
-    pub retention_ms: i64,
-    /// Exemplars that the shard keeps, the newest written; 0 keeps none.
-    pub exemplars_max: u32,
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        const HOUR_MS: i64 = 3_600_000;
-        Self {
-            version: 0,
-            out_of_order_window_ms: HOUR_MS,
-            late_window_ms: 3 * HOUR_MS,
-            retention_ms: 150 * 24 * HOUR_MS,
-            exemplars_max: 20_000,
-        }
-    }
 }
 
 /// An entry, decoded as far as its kind.
@@ -347,25 +322,6 @@ impl<'a> Entry<'a> {
     }
 }
 
-pub(crate) fn read_limits(r: &mut Reader<'_>) -> Result<Limits, Corruption> {
-    Ok(Limits {
-        version: r.u64_le()?,
-        out_of_order_window_ms: i64::from_le_bytes(r.array()?),
-        late_window_ms: i64::from_le_bytes(r.array()?),
-        retention_ms: i64::from_le_bytes(r.array()?),
-        exemplars_max: r.u32_le()?,
-    })
-}
-
-pub(crate) fn put_limits(out: &mut Vec<u8>, limits: &Limits) {
-    let Limits { version, out_of_order_window_ms, late_window_ms, retention_ms, exemplars_max } = limits;
-    out.extend_from_slice(&version.to_le_bytes());
-    for n in [out_of_order_window_ms, late_window_ms, retention_ms] {
-        out.extend_from_slice(&n.to_le_bytes());
-    }
-    out.extend_from_slice(&exemplars_max.to_le_bytes());
-}
-
 pub(crate) fn read_generations(r: &mut Reader<'_>) -> Result<Vec<Generation>, Corruption> {
     let n = r.count(25)?;
     (0..n).map(|_| read_generation(r)).collect()
@@ -459,14 +415,6 @@ fn put_content(out: &mut Vec<u8>, PartContent { created, columns, metadata, .. }
     put_varint(out, metadata.len() as u64);
     metadata.iter().for_each(|family| family.write(out));
     values
-}
-
-/// Encodes the entry that changes a shard's settings of judgement.
-#[must_use]
-pub fn set_limits(limits: &Limits) -> Bytes {
-    let mut out = begin(Kind::SetLimits);
-    put_limits(&mut out, limits);
-    out.into()
 }
 
 /// Encodes the entry that tells a shard the whole list of generations.
