@@ -153,10 +153,14 @@ impl Replicated {
     /// A series whose newest sample lies before has ended: no window lets a sample into that time any more, the shard went on without it, or it
     /// was evicted early. It may have left the heads of some replicas.
     pub(crate) fn ended_before_ms(&self) -> Timestamp {
-        let window_ms = self.limits.late_window_ms.max(self.limits.out_of_order_window_ms);
         let went_on_ms = self.bounds.map_or(Timestamp::MIN, |(_, newest)| newest.min(self.accepted_until_ms()).saturating_sub(ENDED_MS));
         let evicted_before_ms = self.meter.as_ref().and_then(|meter| meter.evicted_before_ms).unwrap_or(Timestamp::MIN);
-        self.time_ms.saturating_sub(window_ms).max(went_on_ms).max(evicted_before_ms)
+        self.windows_start_ms().max(went_on_ms).max(evicted_before_ms)
+    }
+
+    /// Where the longer of the late window and the out-of-order window begins.
+    pub(crate) fn windows_start_ms(&self) -> Timestamp {
+        self.time_ms.saturating_sub(self.limits.late_window_ms.max(self.limits.out_of_order_window_ms))
     }
 
     /// The latest timestamp that a write may have. Stored samples are later only after a `StepBack` entry.

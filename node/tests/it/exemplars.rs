@@ -22,10 +22,10 @@ async fn exemplars_that_cannot_be_stored_are_counted_and_fail_no_request() {
         let exemplar = Exemplar { labels: vec![Label { name: "trace_id".into(), value: trace_id.into() }], value: 1.0, timestamp };
         TimeSeries { exemplars: vec![exemplar], ..series(&[("__name__", metric)], &[]) }
     };
-    let stored = vec![series(&[("__name__", "m")], &[(now, 1.0)]), alone("m", "kept", now)];
+    let stored = vec![series(&[("__name__", "m")], &[(now, 1.0)]), alone("m", "kept", now), alone("m", "earlier", now - 1)];
     let dropped = vec![
         alone("never_written", "x", now),
-        alone("m", "out of order", now - 1),
+        alone("m", "before the late window", now - 4 * 3_600_000),
         alone("m", "before the retention", 1),
         alone("m", "in the future", now + 3_600_000),
         alone("m", &"x".repeat(200), now + 1),
@@ -38,5 +38,5 @@ async fn exemplars_that_cannot_be_stored_are_counted_and_fail_no_request() {
     assert!(metrics.contains(&format!("flotilla_dropped_exemplars_total{{workspace=\"{}\"}} 6\n", shared.id)), "{metrics}");
     let (_, found) = caller.get(0, "/api/v1/query_exemplars", &[("query", "m or never_written")]).await;
     let found = found["data"].as_array().unwrap().iter().flat_map(|series| series["exemplars"].as_array().unwrap());
-    assert_eq!(found.map(|exemplar| &exemplar["labels"]["trace_id"]).collect::<Vec<_>>(), ["kept"]);
+    assert_eq!(found.map(|exemplar| &exemplar["labels"]["trace_id"]).collect::<Vec<_>>(), ["earlier", "kept"]);
 }

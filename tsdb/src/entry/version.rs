@@ -57,6 +57,7 @@ pub enum RulesVersion {
     /// - The object of a day may hold a version from before deletes, which therefore do not end an upload.
     /// - A `FollowElection` entry elects the replica that another shard follows.
     /// - The first metadata of a family on each day renews it, and it is dropped with that day.
+    /// - Exemplars within the sample windows are stored in any order, and none is stored twice.
     V7 = 7,
 }
 

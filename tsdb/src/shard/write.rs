@@ -483,18 +483,20 @@ impl<'a> Writer<'a> {
             self.verdict.exemplars_dropped += 1;
             return;
         };
+        let takes_any_order = state.rules_version >= RulesVersion::V7;
         let outcome = match state.exemplars.judge(series.sid, exemplar) {
-            Stored::Added => Arc::make_mut(&mut state.exemplars).add(series.sid, exemplar, state.limits.exemplars_max as usize),
+            Stored::Added | Stored::OutOfOrder if takes_any_order && state.exemplars.contains(series.sid, exemplar) => Stored::Unchanged,
+            Stored::OutOfOrder if takes_any_order && exemplar.timestamp_ms >= state.windows_start_ms() => Stored::Added,
             Stored::OutOfOrder if state.rules_version >= RulesVersion::V2 && state.exemplars.holds(series.sid, exemplar) => {
                 Stored::Unchanged
             }
             // Entry time has stepped back since the newest one was written.
-            Stored::OutOfOrder if state.exemplars.newest_ms(series.sid) > Some(state.accepted_until_ms()) => {
-                Arc::make_mut(&mut state.exemplars).append(series.sid, exemplar, state.limits.exemplars_max as usize);
-                Stored::Added
-            }
+            Stored::OutOfOrder if state.exemplars.newest_ms(series.sid) > Some(state.accepted_until_ms()) => Stored::Added,
             other => other,
         };
+        if outcome == Stored::Added {
+            Arc::make_mut(&mut state.exemplars).append(series.sid, exemplar, state.limits.exemplars_max as usize);
+        }
         match outcome {
             Stored::Added | Stored::Unchanged => self.verdict.exemplars += 1,
             Stored::OutOfOrder | Stored::TooLong => self.verdict.exemplars_dropped += 1,

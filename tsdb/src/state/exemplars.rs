@@ -7,6 +7,7 @@ use crate::wire::{Reader, put_bytes, put_varint, put_zigzag};
 use model::Timestamp;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// Runes of all label names and values of an exemplar, as in Prometheus (`ExemplarMaxLabelSetLength`).
 pub(crate) const LABEL_RUNES_MAX: usize = 128;
@@ -15,7 +16,7 @@ pub(crate) const LABEL_RUNES_MAX: usize = 128;
 const RESENT_DEPTH_MAX: usize = 128;
 
 /// The memory of an exemplar with a trace ID and a span ID.
-const EXEMPLAR_BYTES: u64 = 160;
+const EXEMPLAR_BYTES: u64 = 220;
 
 /// A stored exemplar.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,6 +26,27 @@ pub(crate) struct StoredExemplar {
     pub(crate) bits: u64,
     /// Encoded label region.
     pub(crate) labels: Arc<[u8]>,
+}
+
+impl StoredExemplar {
+    pub(crate) fn borrowed(&self) -> Exemplar<'_> {
+        Exemplar { timestamp_ms: self.timestamp_ms, value: f64::from_bits(self.bits), labels: &self.labels }
+    }
+}
+
+/// Is equal for two exemplars only if one repeats the other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct ExemplarKey {
+    sid: u32,
+    timestamp_ms: Timestamp,
+    bits: u64,
+    labels_hash: u64,
+}
+
+impl ExemplarKey {
+    fn new(sid: u32, exemplar: &Exemplar<'_>) -> Self {
+        Self { sid, timestamp_ms: exemplar.timestamp_ms, bits: exemplar.value.to_bits(), labels_hash: xxh3_64(exemplar.labels) }
+    }
 }
 
 /// What became of an exemplar.
@@ -50,19 +72,12 @@ pub(crate) struct Exemplars {
     first: u64,
     /// Number of the newest exemplar of each series that has one.
     newest: BTreeMap<u32, u64>,
+    /// The number of each exemplar.
+    numbers: BTreeMap<ExemplarKey, u64>,
 }
 
 impl Exemplars {
-    /// Takes an exemplar of series `sid`; at most `max` are kept.
-    pub(crate) fn add(&mut self, sid: u32, exemplar: &Exemplar<'_>, max: usize) -> Stored {
-        let outcome = self.judge(sid, exemplar);
-        if outcome == Stored::Added {
-            self.append(sid, exemplar, max);
-        }
-        outcome
-    }
-
-    /// Makes an exemplar the newest of its series, whatever its timestamp.
+    /// Makes an exemplar the newest of its series, whatever its timestamp. At most `max` are kept.
     pub(crate) fn append(&mut self, sid: u32, &Exemplar { timestamp_ms, value, labels }: &Exemplar<'_>, max: usize) {
         if max > 0 {
             self.push(StoredExemplar { sid, timestamp_ms, bits: value.to_bits(), labels: labels.into() });
@@ -98,7 +113,11 @@ impl Exemplars {
         if is_late { Stored::OutOfOrder } else { Stored::Added }
     }
 
-    /// Whether the exemplar is among the newest [`RESENT_DEPTH_MAX`] of its series, as it is when a sender retries a request.
+    pub(crate) fn contains(&self, sid: u32, exemplar: &Exemplar<'_>) -> bool {
+        self.numbers.contains_key(&ExemplarKey::new(sid, exemplar))
+    }
+
+    /// Whether the exemplar is among the newest [`RESENT_DEPTH_MAX`] of its series. Versions 2 to 6 of the write rules look no further.
     pub(crate) fn holds(&self, sid: u32, exemplar: &Exemplar<'_>) -> bool {
         let index = |number: u64| number.checked_sub(self.first).map(|index| index as usize);
         let newest = self.newest.get(&sid).copied().and_then(index);
@@ -111,7 +130,9 @@ impl Exemplars {
     }
 
     fn push(&mut self, exemplar: StoredExemplar) {
-        self.previous.push_back(self.newest.insert(exemplar.sid, self.first + self.ring.len() as u64));
+        let number = self.first + self.ring.len() as u64;
+        self.previous.push_back(self.newest.insert(exemplar.sid, number));
+        self.numbers.insert(ExemplarKey::new(exemplar.sid, &exemplar.borrowed()), number);
         self.ring.push_back(exemplar);
     }
 
@@ -122,6 +143,10 @@ impl Exemplars {
             self.previous.pop_front();
             if self.newest.get(&oldest.sid) == Some(&self.first) {
                 self.newest.remove(&oldest.sid);
+            }
+            let key = ExemplarKey::new(oldest.sid, &oldest.borrowed());
+            if self.numbers.get(&key) == Some(&self.first) {
+                self.numbers.remove(&key);
             }
             self.first += 1;
         }
@@ -138,9 +163,19 @@ impl Exemplars {
         self.ring.iter()
     }
 
+    /// Returns some exemplars by series, in the order of time, value and labels. Every receiver takes them in that order.
+    pub(crate) fn by_series(&self, is_wanted: impl Fn(&StoredExemplar) -> bool) -> BTreeMap<u32, Vec<Exemplar<'_>>> {
+        let mut found = BTreeMap::<u32, Vec<_>>::new();
+        self.ring.iter().filter(|one| is_wanted(one)).for_each(|one| found.entry(one.sid).or_default().push(one.borrowed()));
+        for list in found.values_mut() {
+            list.sort_by(|a, b| a.timestamp_ms.cmp(&b.timestamp_ms).then(a.value.total_cmp(&b.value)).then(a.labels.cmp(b.labels)));
+        }
+        found
+    }
+
     /// Each exemplar as a record of its own, in order.
     pub(crate) fn write(&self, mut record: impl FnMut(&[u8])) {
-        let Self { ring, previous: _, first: _, newest: _ } = self;
+        let Self { ring, previous: _, first: _, newest: _, numbers: _ } = self;
         let mut out = Vec::new();
         for StoredExemplar { sid, timestamp_ms, bits, labels } in ring {
             out.clear();
@@ -176,6 +211,16 @@ fn rune_count(text: &[u8]) -> usize {
 mod tests {
     use super::*;
     use crate::rows::push_label;
+
+    impl Exemplars {
+        fn add(&mut self, sid: u32, exemplar: &Exemplar<'_>, max: usize) -> Stored {
+            let outcome = self.judge(sid, exemplar);
+            if outcome == Stored::Added {
+                self.append(sid, exemplar, max);
+            }
+            outcome
+        }
+    }
 
     fn labels(value: &str) -> Vec<u8> {
         let mut out = Vec::new();

@@ -4,10 +4,9 @@ use super::{ReadError, ReadView, TimeRange};
 use crate::record::Exemplar;
 use crate::state::StoredExemplar;
 use model::{Labels, Matcher};
-use std::collections::BTreeMap;
 
 impl ReadView {
-    /// Visits the series that any of `matcher_sets` selects and that have exemplars in the range, with these in the order written.
+    /// Visits the series that any of `matcher_sets` selects and that have exemplars in the range, with these in the order of time.
     ///
     /// It reads the shard as it is now. O(exemplars of the shard). Those of days that retention dropped are passed over: only their number bounds
     /// what the shard keeps.
@@ -22,15 +21,10 @@ impl ReadView {
     ) -> Result<(), ReadError> {
         let range = self.kept(range);
         let exemplars = std::sync::Arc::clone(&self.shard.replicated.lock().exemplars);
-        let mut by_series: BTreeMap<u32, Vec<Exemplar<'_>>> = BTreeMap::new();
         let unselected = self.shard.unselected_in_head(matcher_sets);
         let is_wanted =
-            |e: &&StoredExemplar| e.timestamp_ms > range.after_ms && e.timestamp_ms <= range.to_ms && !unselected.contains(e.sid);
-        for StoredExemplar { sid, timestamp_ms, bits, labels } in exemplars.iter().filter(is_wanted) {
-            let exemplar = Exemplar { timestamp_ms: *timestamp_ms, value: f64::from_bits(*bits), labels };
-            by_series.entry(*sid).or_default().push(exemplar);
-        }
-        for (sid, found) in by_series {
+            |e: &StoredExemplar| e.timestamp_ms > range.after_ms && e.timestamp_ms <= range.to_ms && !unselected.contains(e.sid);
+        for (sid, found) in exemplars.by_series(is_wanted) {
             let labels = match self.labels(sid) {
                 // All samples of the series are gone by retention.
                 Err(ReadError::NoRecord { .. }) => continue,

@@ -2,7 +2,7 @@
 
 use super::{BATCH_SERIES, Candidates, ReadError, ReadView, SelectedSeries, TimeRange, Wanted};
 use crate::forward::{Behind, Position, RoundId};
-use crate::record::{Record, Value};
+use crate::record::{Exemplar, Record, Value};
 use crate::rows::labels_of;
 use model::planted::{self, Bug};
 use model::{Labels, Sample, Timestamp};
@@ -172,11 +172,8 @@ impl ReadView {
     #[must_use]
     pub fn exemplars_by_id(&self, range: TimeRange) -> BTreeMap<u32, Vec<(Labels, Sample)>> {
         let exemplars = Arc::clone(&self.shard.replicated.lock().exemplars);
-        let mut by_id = BTreeMap::<u32, Vec<_>>::new();
-        for one in exemplars.iter().filter(|one| one.timestamp_ms > range.after_ms && one.timestamp_ms <= range.to_ms) {
-            let sample = Sample { timestamp_ms: one.timestamp_ms, value: f64::from_bits(one.bits) };
-            by_id.entry(one.sid).or_default().extend(labels_of(&one.labels).ok().map(|labels| (labels, sample)));
-        }
-        by_id
+        let owned = |one: &Exemplar<'_>| Some((labels_of(one.labels).ok()?, Sample { timestamp_ms: one.timestamp_ms, value: one.value }));
+        let by_id = exemplars.by_series(|one| one.timestamp_ms > range.after_ms && one.timestamp_ms <= range.to_ms);
+        by_id.iter().map(|(sid, list)| (*sid, list.iter().filter_map(owned).collect())).collect()
     }
 }

@@ -4,6 +4,8 @@ use super::*;
 use crate::entry::{RulesVersion, Twin};
 use crate::record::Exemplar;
 use crate::verdict::Refusal;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeSet;
 
 /// What a row of [`rows`] holds, at a timestamp.
@@ -116,6 +118,30 @@ fn early_and_resent_exemplars_count_as_stored_only_after_the_version_entry() {
         assert_eq!(exemplars(&mut replica, 0, &[Holds::Exemplar(T0 - 3)]), (0, 1), "out of order, and not resent");
         assert_eq!(replica.shard.replicated.lock().exemplars.iter().count(), kept);
     }
+}
+
+#[test]
+fn exemplars_in_any_order_and_with_any_repeats_are_stored_once_from_version_7() {
+    let mut random = StdRng::seed_from_u64(1);
+    for count in [3, 30, 274, 3000] {
+        let mut replica = replica_of(RulesVersion::V7);
+        write(&mut replica, 0, &[Holds::Sample(T0)]);
+        let times_ms: Vec<i64> = (0..2 * count).map(|_| T0 - 1000 * random.random_range(0..count)).collect();
+        for (number, request) in times_ms.chunks(random.random_range(1..=count as usize)).enumerate() {
+            let items: Vec<_> = request.iter().copied().map(Holds::Exemplar).collect();
+            assert_eq!(exemplars(&mut replica, 0, &items), (items.len() as u32, 0));
+            if number == 1 {
+                replica.shard.checkpoint().unwrap();
+                replica = replica.restart();
+            }
+        }
+        let stored = Arc::clone(&replica.shard.replicated.lock().exemplars);
+        let stored_ms: Vec<i64> = stored.by_series(|_| true).values().flatten().map(|one| one.timestamp_ms).collect();
+        assert_eq!(stored_ms, Vec::from_iter(BTreeSet::from_iter(times_ms)));
+        assert_eq!(exemplars(&mut replica, 0, &[Holds::Exemplar(T0 - 3 * HOUR), Holds::Exemplar(T0 - 3 * HOUR - 1)]), (1, 1));
+    }
+    let reversed = [Holds::Sample(T0), Holds::Exemplar(T0), Holds::Exemplar(T0 - 1)];
+    assert_eq!(exemplars(&mut replica_of(RulesVersion::V6), 0, &reversed), (1, 1));
 }
 
 #[test]
