@@ -11,6 +11,7 @@ use std::ops::Range;
 /// A notification may be this much later than that of the plain Prometheus, or than the end of a wait.
 pub(super) const GRACE_MS: i64 = 30_000;
 const SILENCE_MS_MAX: i64 = 90_000;
+const RETRY_MS: i64 = 50_000;
 const STALL_MS: i64 = 15_000;
 const BACKLOG_MS_MAX: i64 = 600_000;
 /// The query offset of the generated rules covers this delay.
@@ -149,9 +150,12 @@ fn wait_end_ms(input: &Input, outage: &Range<i64>) -> i64 {
     let has_ended = times.last() < Some(&outage.end);
     // A gap before samples from the outage looks like requests that are still retried.
     let samples = times.iter().zip(&input.arrivals_ms).filter(|(time_ms, _)| (outage.start - 30_000..outage.end).contains(time_ms));
-    let has_hole = samples.skip_while(|(_, arrival_ms)| **arrival_ms < NEVER).any(|(_, arrival_ms)| *arrival_ms < NEVER);
+    let has_hole = samples.clone().skip_while(|(_, arrival_ms)| **arrival_ms < NEVER).any(|(_, arrival_ms)| *arrival_ms < NEVER);
+    // So does any gap of a pushed series, for a shorter time.
+    let is_pushed = input.series.labels.get("job") != Some("scraped");
+    let retried_ms = if is_pushed && samples.clone().any(|(_, arrival_ms)| *arrival_ms == NEVER) { outage.end + RETRY_MS } else { 0 };
     match input.is_punctual && is_live {
-        true if is_resumed(input, outage) && !has_ended && !has_hole => caught_up_ms(input, outage),
+        true if is_resumed(input, outage) && !has_ended && !has_hole => caught_up_ms(input, outage).max(retried_ms),
         true => outage.end + SILENCE_MS_MAX,
         // A steady lag has grown in the outage, and shrinks with the first samples after it.
         false if input.lag_ms > 0 => outage.end + STALL_MS,

@@ -60,7 +60,7 @@ fn later_slots_read_over_a_gap_which_does_not_count_towards_for_even_after_anoth
         node.restart().await;
         let next_s = send(node, cluster.now_ms() / 1000, 5).await;
         node.restart().await;
-        send(node, next_s, 35).await;
+        send(node, next_s, 60).await;
         assert_eq!(recorded_times(node).await.windows(2).filter(|pair| pair[1] - pair[0] > 1000).count(), 1);
         assert!(node.metric("flotilla_rule_evaluations_skipped_total{workspace=\"default\"}").await > Some(0.0));
 
@@ -69,6 +69,27 @@ fn later_slots_read_over_a_gap_which_does_not_count_towards_for_even_after_anoth
         send(node, cluster.now_ms() / 1000, 3).await;
         let rule = data(node, "/api/v1/rules").await["groups"][0]["rules"][0].take();
         assert!(rule["skipped"].is_null() && rule["health"] == "ok", "{rule}");
+    });
+}
+
+/// The OpenTelemetry Collector sends new samples at once, and retries each older request within 45 s.
+#[test]
+fn a_backlog_that_is_retried_in_any_order_costs_no_slot() {
+    scenario::run(async |cluster| {
+        let [node] = cluster.start(&[NO_USAGE_TRACKING]).await;
+        wait_level(&[node]).await;
+        let queued_s = start(node).await;
+        node.kill();
+        cluster.sleep(60 * SECOND).await;
+        node.restart().await;
+        let resumed_s = cluster.now_ms() / 1000;
+        let retry = async |first_s: i64| {
+            cluster.sleep(cluster.random(&first_s.to_string()).millis(15_000, 45_000)).await;
+            let samples: Vec<_> = (first_s..resumed_s.min(first_s + 15)).map(|second| (second * 1000, 1.0)).collect();
+            write(node, "default", &[Series::new("m", &[], &samples)]).await.assert_status(204);
+        };
+        futures::future::join(send(node, resumed_s, 55), futures::future::join_all((queued_s..resumed_s).step_by(15).map(retry))).await;
+        assert!(recorded_times(node).await.windows(2).all(|pair| pair[1] - pair[0] == 1000));
     });
 }
 

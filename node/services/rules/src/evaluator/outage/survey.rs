@@ -21,6 +21,9 @@ const STEP_MS_MAX: i64 = 130_000;
 pub(super) const PUNCTUAL_MS: i64 = 20_000;
 /// A gap before newer samples counts as permanent after this time, unless it is being filled.
 const FILL_MS: i64 = 10_000;
+/// A gap in a pushed series is awaited for this long after an outage. The OpenTelemetry Collector retries each request on its own, with
+/// pauses of up to 45 s, so new samples can arrive long before its backlog.
+const RETRY_MS: i64 = 50_000;
 /// Writes can succeed this long before the end of an outage is noticed.
 const DETECTION_MS: i64 = 3000;
 /// Series of a target whose missing samples begin this close to each other are awaited together.
@@ -177,6 +180,7 @@ impl SurveyBuilder {
     /// Adds one series. Its samples are in order.
     pub(super) fn add(&mut self, scope: TargetScope, samples: &[SampleTime]) {
         let (Some(newest), Some(last)) = (samples.last().copied(), self.outages.last().copied()) else { return };
+        let is_scraped = self.scraped.contains(&scope.key());
         let scope = scope.within_limit(self.targets.len(), TARGETS_MAX, |scope| self.targets.contains_key(scope));
         let empty = TargetSeries { coverage: Coverage::EMPTY, lag: Lag::NONE, shortfalls: Vec::new() };
         let mut target = self.targets.remove(&scope).unwrap_or(empty);
@@ -201,7 +205,8 @@ impl SurveyBuilder {
                 let silence_end_ms = match is_in_backlog {
                     true => next.end_ms + SILENCE_MS_MAX,
                     false if outage.is_refusal() => outage.end_ms + SILENCE_MS_MAX,
-                    false => self.fill_end_ms(gap.end),
+                    false if is_scraped => self.fill_end_ms(gap.end),
+                    false => self.fill_end_ms(gap.end).max(outage.end_ms + RETRY_MS),
                 };
                 let shortfall = Shortfall { from_ms: gap.start, outage_end_ms: outage.end_ms, silence_end_ms, has_resumed: false };
                 target.add_shortfall(shortfall, gap.end - gap.start, step_ms);

@@ -1,5 +1,5 @@
 use super::{BacklogTimes, FILL_MS, LATENCY_MS, Outage, SILENCE_MS_MAX, STALL_MS, SampleTime, Survey, SurveyBuilder, TARGETS_MAX};
-use super::{TargetScope, WAIT_MS_MAX};
+use super::{RETRY_MS, TargetScope, WAIT_MS_MAX};
 use model::Labels;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -18,12 +18,24 @@ fn samples(step_ms: i64, is_stored: impl Fn(i64) -> bool) -> Vec<SampleTime> {
 
 /// Reads one series each second after `from_ms`, as a new leader would, and returns when it is no longer awaited.
 fn wait_end_ms(outages: &[Outage], from_ms: i64, times: &BacklogTimes, stored_at: impl Fn(i64) -> Vec<SampleTime>) -> i64 {
+    wait_of_job_end_ms("j", outages, from_ms, times, stored_at)
+}
+
+/// Flotilla scrapes the job `scraped`.
+fn wait_of_job_end_ms(
+    job: &str,
+    outages: &[Outage],
+    from_ms: i64,
+    times: &BacklogTimes,
+    stored_at: impl Fn(i64) -> Vec<SampleTime>,
+) -> i64 {
     let mut previous: Option<Survey> = None;
     let has_ended = |read_ms: &i64| {
         let mut builder = SurveyBuilder::new(outages.to_vec(), *read_ms, 0);
         let mut stored = stored_at(*read_ms);
         stored.retain(|sample| builder.range().contains(&sample.time_ms));
-        builder.add(scope("j", "i"), &stored);
+        builder.scraped = std::collections::BTreeSet::from([scope("scraped", "i").key()]).into();
+        builder.add(scope(job, "i"), &stored);
         let survey = builder.finish(previous.as_ref(), times);
         previous.insert(survey).awaited.is_empty()
     };
@@ -46,13 +58,30 @@ fn only_a_series_that_was_punctual_and_is_due_is_silent() {
 }
 
 #[test]
-fn a_gap_is_awaited_only_briefly_after_the_first_new_sample() {
+fn a_gap_is_awaited_briefly_after_the_first_new_sample_and_in_a_pushed_series_until_a_retry_is_overdue() {
     for step_ms in [5000, 15_000, 60_000] {
         for latency_ms in [0, 4000, 9000] {
             let is_lost = |time_ms| (OUTAGE.start_ms..OUTAGE.end_ms).contains(&time_ms);
-            let waited_ms = wait_ms(|now_ms| samples(step_ms, |time_ms| time_ms + latency_ms <= now_ms && !is_lost(time_ms)));
+            let stored = |now_ms| samples(step_ms, |time_ms| time_ms + latency_ms <= now_ms && !is_lost(time_ms));
+            let waited_ms = wait_of_job_end_ms("scraped", &[OUTAGE], OUTAGE.end_ms, &BacklogTimes::default(), stored) - OUTAGE.end_ms;
             assert!(waited_ms <= step_ms + FILL_MS, "{waited_ms} ms with the interval {step_ms} and the latency {latency_ms}");
+            assert_eq!(wait_ms(stored), waited_ms.max(RETRY_MS));
         }
+    }
+}
+
+#[test]
+fn a_backlog_whose_requests_are_retried_in_any_order_is_awaited_until_it_is_whole() {
+    let mut random = StdRng::seed_from_u64(1);
+    for _ in 0..200 {
+        let step_ms = [5000, 15_000, 30_000, 60_000][random.random_range(0..4_usize)];
+        let earliest_ms = random.random_range(0..45_000);
+        let queued = samples(step_ms, |time_ms| (OUTAGE.start_ms..OUTAGE.end_ms).contains(&time_ms));
+        let retry = |sample: &SampleTime| (sample.time_ms, OUTAGE.end_ms + random.random_range(earliest_ms..=45_000));
+        let arrivals_ms: std::collections::BTreeMap<i64, i64> = queued.iter().map(retry).collect();
+        let end_ms = OUTAGE.end_ms + wait_ms(|now_ms| samples(step_ms, |time_ms| *arrivals_ms.get(&time_ms).unwrap_or(&time_ms) <= now_ms));
+        let whole_ms = *arrivals_ms.values().max().unwrap();
+        assert!((whole_ms..whole_ms + 1000).contains(&end_ms), "ended at {end_ms} with {arrivals_ms:?}");
     }
 }
 
@@ -72,7 +101,7 @@ fn scrapes_between_two_outages_are_no_backlog() {
     let is_lost =
         |time_ms| (OUTAGE.start_ms..=OUTAGE.end_ms).contains(&time_ms) || (again.end_ms - 30_000..again.end_ms).contains(&time_ms);
     let stored = |now_ms| samples(5000, |time_ms| time_ms <= now_ms && !is_lost(time_ms));
-    assert!(wait_end_ms(&[OUTAGE, again], again.end_ms, &BacklogTimes::default(), stored) <= again.end_ms + FILL_MS);
+    assert!(wait_of_job_end_ms("scraped", &[OUTAGE, again], again.end_ms, &BacklogTimes::default(), stored) <= again.end_ms + FILL_MS);
 }
 
 #[test]
