@@ -52,6 +52,7 @@ pub enum RulesVersion {
     /// - One more HA cluster can have an election for each active series, and `EvictIdle` ends those that have been silent for a week.
     /// - A standby may fill the time that the elected replica has skipped, and go on with the series that its imported backlog ends.
     /// - A standby claims a series at once if the elected replica is known to lack it.
+    /// - The elected replica takes a series back from a standby without repeating its last scrape.
     /// - The whole part of a standby from another shard of the Prometheus Operator claims the series that no other replica writes.
     /// - An election records which replica has sent which times, and those decide about the series whose labels name their replica.
     /// - The object of a day may hold a version from before deletes, which therefore do not end an upload.

@@ -51,6 +51,15 @@ impl Shard {
         (is_due && has_same_targets()).then(|| entry::follow_election(now_ms, twin))
     }
 
+    /// How long a [`Shard::follow_entry`] must wait for both replicas to have sent the scrape in `rows`.
+    ///
+    /// A change between the two would store that scrape twice or not at all. The spans prevent that if a label names each replica.
+    #[must_use]
+    pub fn follow_delay_ms(&self, sender: Twin<'_>, rows: &[u8]) -> i64 {
+        let times = self.told.election_times(sender.cluster).filter(|_| !self.always_names_replica(sender, rows));
+        times.map_or(0, |times| times.same_scrape_ms())
+    }
+
     /// Elects a replica, as after a failover.
     pub(super) fn follow_election(&self, state: &mut Replicated, twin: Twin<'_>) {
         let Some(rival) = rival(state, twin) else { return };

@@ -29,6 +29,8 @@ pub(crate) const SCRAPE_DELAY_MS: i64 = 15_000;
 const ASSUMED_INTERVAL_MS: u32 = 60_000;
 /// An elected replica has skipped time if it continues this much later, and two failover timeouts.
 const SKIPPED_MS_MIN: i64 = 5 * 60_000;
+/// Half of the usual scrape interval. It bounds [`ElectionTimes::same_scrape_ms`], because the interval may be only assumed.
+const SAME_SCRAPE_MS_MAX: i64 = 7500;
 /// The most clusters with an election, besides those of [`Elections::allow_more`].
 pub(crate) const CLUSTERS_MAX: usize = 500;
 /// The memory of an election without its names and spans. A shard has two copies of it.
@@ -111,6 +113,11 @@ impl ElectionTimes {
     /// The distance between two samples of a replica beyond which it has skipped time.
     pub(crate) fn skipped_ms(&self) -> i64 {
         skipped_ms(self.timeout_ms)
+    }
+
+    /// Two replicas' samples that are closer than this count as the same scrape.
+    pub(crate) fn same_scrape_ms(&self) -> i64 {
+        SAME_SCRAPE_MS_MAX.min(self.scrape_ms / 2)
     }
 
     /// Returns [`Self::failover_ms`] if a scrape of an earlier replica may have ended after `t`.

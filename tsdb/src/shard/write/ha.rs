@@ -95,6 +95,18 @@ impl HaSender {
         }
     }
 
+    /// Whether the elected replica sends the scrape that a standby has just written to a series that it has claimed.
+    fn repeats_standby(&self, state: &Replicated, sid: u32, newest: Newest, sample: OfferedSample) -> bool {
+        let is_same = |(newest_ms, content): (Timestamp, Option<Content>)| {
+            (0..self.times.same_scrape_ms()).contains(&sample.timestamp_ms.saturating_sub(newest_ms))
+                && content.is_some_and(Content::is_stale) == sample.content.is_stale()
+        };
+        self.role == HaRole::Elected
+            && state.rules_version >= RulesVersion::V7
+            && newest.is_some_and(is_same)
+            && state.kept.is_of_standby(sid)
+    }
+
     /// Whether a sample conflicts with the `newest` of its series, which another replica has sent.
     ///
     /// A timestamp is the start of a scrape, and a slow scrape reads its values up to one interval later. A later sample can thus have
@@ -158,7 +170,7 @@ impl Writer<'_> {
 
     /// Counts a sample of an existing series as deduplicated if another replica covers its time, and returns whether it did.
     #[inline]
-    pub(super) fn deduplicates(&mut self, state: &Replicated, head: &Head, slot: u32, sample: OfferedSample) -> Result<bool, Fault> {
+    pub(super) fn deduplicates(&mut self, state: &mut Replicated, head: &Head, slot: u32, sample: OfferedSample) -> Result<bool, Fault> {
         let Some(sender) = self.ha else { return Ok(false) };
         self.gap_change = None;
         let (Some(series), Some(line)) = (head.series(slot), head.line(slot)) else { return Ok(false) };
@@ -197,6 +209,11 @@ impl Writer<'_> {
             if may_end_gap && self.meets_backlog(state, sender, offer)? {
                 return Ok(self.count_deduplicated(true, sample.content));
             }
+        }
+        // The series returns to the elected replica, from its next scrape on.
+        if owner == SeriesOwner::Other && sender.repeats_standby(state, series.sid, newest, sample) {
+            Arc::make_mut(&mut state.kept).release(series.sid);
+            return Ok(self.count_deduplicated(true, sample.content));
         }
         // A successor with a backlog writes samples from before it took over, but each series that it writes gets a gap.
         let is_lacking = || {

@@ -204,10 +204,13 @@ fn follow_first_shard(node: &Arc<StorageHandle>, local: &Arc<LocalShard>, twin: 
 }
 
 async fn follow(node: &Arc<StorageHandle>, local: &LocalShard, twin: &Twin, rows: &[u8], first: ShardId) -> Result<(), InheritError> {
-    let election = admin::ha_election(node, local.workspace.as_str(), first, &twin.cluster).await?;
-    if let Some(entry) =
-        election.and_then(|election| local.shard.follow_entry(node.cluster().time().latest(), twin.borrowed(), rows, &election))
-    {
+    let Some(election) = admin::ha_election(node, local.workspace.as_str(), first, &twin.cluster).await? else { return Ok(()) };
+    let entry = || local.shard.follow_entry(node.cluster().time().latest(), twin.borrowed(), rows, &election);
+    if entry().is_none() {
+        return Ok(());
+    }
+    tokio::time::sleep(model::time::duration(local.shard.follow_delay_ms(twin.borrowed(), rows))).await;
+    if let Some(entry) = entry() {
         local.group.propose(entry, Some(local.group.status().term)).await?;
     }
     Ok(())
