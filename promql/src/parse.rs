@@ -108,6 +108,9 @@ struct Fatal;
 
 type Parsed<T> = Result<T, Fatal>;
 
+/// Prometheus 3 has renamed `holt_winters`, which Cortex still has.
+const HOLT_WINTERS_REMEDY: &str = "; use double_exponential_smoothing, which needs --enable-feature=promql-experimental-functions";
+
 /// Stands for a function that does not exist; a tree that holds it is never returned.
 static UNKNOWN: Function = Function { name: "", args: &[], variadic: -1, returns: crate::ast::ValueType::Vector, experimental: false };
 
@@ -388,7 +391,8 @@ impl<'a> Parser<'a> {
             }
             Some(function) => function,
             None => {
-                self.error(name_span, format!("unknown function with name {}", model::labels::quote(name)));
+                let remedy = if name == "holt_winters" { HOLT_WINTERS_REMEDY } else { "" };
+                self.error(name_span, format!("unknown function with name {}{remedy}", model::labels::quote(name)));
                 &UNKNOWN
             }
         };

@@ -236,6 +236,11 @@ fn experimental_grammar_is_refused_unless_asked_for() {
         "1:1: parse error: limitk() is experimental and must be enabled with --enable-feature=promql-experimental-functions"
     );
     assert!(parse_with("limitk(1, sort_by_label(a, \"b\"))", ALL).is_ok());
+    assert_eq!(
+        refusal("holt_winters(a[1m], 0.5, 0.5)"),
+        "1:1: parse error: unknown function with name \"holt_winters\"; \
+         use double_exponential_smoothing, which needs --enable-feature=promql-experimental-functions"
+    );
     assert_eq!(refusal("a + fill(1) b"), "1:1: parse error: binop fill modifiers are experimental and not enabled");
     assert_eq!(refusal("a[1m] smoothed"), "1:1: parse error: smoothed modifier is experimental and not enabled");
     assert_eq!(refusal("a[1m] anchored"), "1:1: parse error: anchored modifier is experimental and not enabled");
