@@ -66,6 +66,17 @@ pub enum StsError {
         /// What was asked for.
         action: &'static str,
     },
+    /// The ARN of the role has another account than the cluster, as after a move from AWS.
+    #[error(
+        "Not authorized to perform {action}: the role's account {account:?} is not that of the cluster; \
+         put the cluster's account into the ARN, or set --aws.account-id on all nodes"
+    )]
+    OtherAccount {
+        /// What was asked for.
+        action: &'static str,
+        /// The account in the ARN.
+        account: String,
+    },
     /// The session's token would be longer than clients can send.
     #[error("Packed size of the session policy exceeds the limit")]
     PackedPolicyTooLarge,
@@ -88,7 +99,7 @@ impl StsError {
             Self::Validation { .. } | Self::NotForm => "ValidationError",
             Self::MalformedPolicy { .. } => "MalformedPolicyDocument",
             Self::Token(error) => error.code(),
-            Self::AccessDenied { .. } => "AccessDenied",
+            Self::AccessDenied { .. } | Self::OtherAccount { .. } => "AccessDenied",
             Self::PackedPolicyTooLarge => "PackedPolicyTooLarge",
             Self::NoSessionKey => "InternalFailure",
             Self::Busy => "ServiceUnavailable",
@@ -101,7 +112,7 @@ impl StsError {
         match self {
             Self::Auth(error) => error.status(),
             Self::Token(error) => error.status(),
-            Self::AccessDenied { .. } => 403,
+            Self::AccessDenied { .. } | Self::OtherAccount { .. } => 403,
             Self::NoSessionKey => 500,
             Self::Busy => 503,
             Self::InvalidAction { .. }

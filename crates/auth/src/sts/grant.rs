@@ -76,7 +76,7 @@ impl View<'_> {
         let denied = StsError::AccessDenied { action: Action::AssumeRoleWithWebIdentity.as_str() };
         let token = std::str::from_utf8(request.token.expose()).map_err(|_| super::TokenError::Malformed)?;
         let verified = issuers.verify(token, environment.now_ms)?;
-        let (name, role) = self.role(&request.session).ok_or_else(|| denied.clone())?;
+        let (name, role) = self.role(&request.session, Action::AssumeRoleWithWebIdentity)?;
         if !role.trusts(&verified.identity, environment) {
             return Err(denied);
         }
@@ -97,7 +97,7 @@ impl View<'_> {
         entropy: [u8; GRANT_ENTROPY_BYTES],
     ) -> Result<Reply, StsError> {
         let denied = StsError::AccessDenied { action: Action::AssumeRole.as_str() };
-        let (name, role) = self.role(request).ok_or_else(|| denied.clone())?;
+        let (name, role) = self.role(request, Action::AssumeRole)?;
         let resource = Resource::Named(self.home.role(name));
         let question = Question { action: Action::AssumeRole, resource: &resource, resource_policy: None, environment };
         let own = self.authorise(principal, &question);
@@ -131,9 +131,13 @@ impl View<'_> {
         }
     }
 
-    fn role<'s>(&'s self, request: &AssumeRole) -> Option<(&'s str, &'s Role)> {
-        let (name, role) = self.directory.roles.get_key_value(self.home.role_of(&request.role)?)?;
-        (!role.is_disabled).then_some((name.as_str(), role))
+    fn role<'s>(&'s self, request: &AssumeRole, action: Action) -> Result<(&'s str, &'s Role), StsError> {
+        let action = action.as_str();
+        if request.role.account != self.home.account {
+            return Err(StsError::OtherAccount { action, account: request.role.account.clone() });
+        }
+        let found = self.home.role_of(&request.role).and_then(|name| self.directory.roles.get_key_value(name));
+        found.filter(|(_, role)| !role.is_disabled).map(|(name, role)| (name.as_str(), role)).ok_or(StsError::AccessDenied { action })
     }
 
     fn caller(&self, principal: &Principal) -> Option<Caller> {

@@ -293,6 +293,25 @@ fn denied(result: Result<Reply, StsError>) -> bool {
 }
 
 #[test]
+fn a_role_of_another_account_is_denied_with_the_remedy_whether_or_not_its_name_exists() {
+    let world = World::new();
+    let root = Principal { identity: Identity::Root, credential: Credential::RootKey, session_policy: None, expires_ms: None };
+    let refusals = |arn: &str| {
+        let changes = [("RoleArn", Some(arn))];
+        let request = AssumeRoleWithWebIdentity { session: asking(&changes), token: Secret::from(tokens().accepted["RS256"].as_str()) };
+        let of_web = world.with(|view| view.assume_role_with_web_identity(&issuers(), &request, &environment(), ENTROPY));
+        [of_web.unwrap_err(), by(&world, &root, &changes).unwrap_err()]
+    };
+    let elsewhere = refusals("arn:aws:iam::111111111111:role/writer");
+    assert_eq!(elsewhere, refusals("arn:aws:iam::111111111111:role/none"));
+    for error in elsewhere {
+        assert_eq!((error.status(), error.code()), (403, "AccessDenied"));
+        assert!(["111111111111", "--aws.account-id"].iter().all(|part| error.to_string().contains(part)), "{error}");
+    }
+    assert!(refusals("arn:aws:iam::000000000000:role/none").into_iter().all(|error| denied(Err(error))));
+}
+
+#[test]
 fn a_web_identity_gets_a_session_that_signs_and_ends() {
     let world = World::new();
     let reply = web(&world, "RS256").unwrap();
@@ -344,8 +363,6 @@ fn a_role_is_assumed_by_whom_it_names_or_who_may() {
     assert!(denied(by(&world, &named, &[])), "the role's trust does not pass by a denial");
     let root = Principal { identity: Identity::Root, credential: Credential::RootKey, session_policy: None, expires_ms: None };
     assert!(by(&world, &root, &[]).is_ok());
-    let elsewhere = [("RoleArn", Some("arn:aws:iam::111111111111:role/writer"))];
-    assert!(denied(by(&world, &root, &elsewhere)));
     assert!(denied(by(&world, &root, &[("RoleArn", Some("arn:aws:iam::000000000000:role/none"))])));
     let narrow = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"aps:*","Resource":"*"}}"#;
     let document = crate::policy::PolicyDocument::parse(crate::policy::PolicyKind::Identity, narrow).unwrap();
