@@ -1,4 +1,4 @@
-//! `--egress.service-proxy`: the services have a name that only the proxy knows.
+//! `--egress.service-proxy`: the services have a name that only the proxy knows. Like a firewall, it requires a `User-Agent`.
 
 use crate::support::bucket::Bucket;
 use crate::support::keepers::{AWS_KEY, Keeper};
@@ -26,6 +26,9 @@ async fn forward(State(reached): State<Reached>, request: Request) -> axum::resp
     let response = axum::response::Response::builder();
     if head.headers.remove("proxy-authorization").is_none_or(|given| given != expected) {
         return response.status(407).body("".into()).unwrap();
+    }
+    if !head.headers.get("user-agent").is_some_and(|agent| agent.as_bytes().starts_with(b"Flotilla/")) {
+        return response.status(403).body("".into()).unwrap();
     }
     let origin = format!("http://{OWN_HOST}:{}", head.uri.port_u16().unwrap());
     let url = format!("{origin}{}", head.uri.path_and_query().unwrap());

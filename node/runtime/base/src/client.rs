@@ -25,6 +25,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
+/// The `User-Agent` of requests that need no other. Firewalls refuse a request without one, as the common rules of AWS WAF do.
+pub const AGENT: &str = concat!("Flotilla/", env!("CARGO_PKG_VERSION"));
 /// An upload reports progress after this many bytes.
 const PROGRESS_BYTES: usize = 64 << 10;
 
@@ -146,7 +148,12 @@ impl Credentials {
 ///
 /// Requests carry credentials and keys, so they go neither through the environment's proxy nor to the target of a redirect.
 pub fn builder(tls: ClientConfig) -> reqwest::ClientBuilder {
-    reqwest::Client::builder().tls_backend_preconfigured(tls).no_proxy().no_gzip().redirect(reqwest::redirect::Policy::none())
+    reqwest::Client::builder()
+        .user_agent(AGENT)
+        .tls_backend_preconfigured(tls)
+        .no_proxy()
+        .no_gzip()
+        .redirect(reqwest::redirect::Policy::none())
 }
 
 /// Keeps connections to servers and uses them again; cheap to clone.

@@ -4,6 +4,7 @@ use crate::ConnectError;
 use crate::client::Stream;
 use crate::redirect::{basic_from_url, user_and_password};
 use axum::http::{HeaderName, HeaderValue, Uri};
+use base::client::AGENT;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http_config::Secret;
@@ -81,6 +82,9 @@ impl JobProxy {
         let mut request = format!("CONNECT {host}:{port} HTTP/1.1\r\nHost: {host}:{port}\r\n");
         if let Some(basic) = self.authorization() {
             let _ = write!(request, "Proxy-Authorization: {}\r\n", basic.to_str().unwrap_or_default());
+        }
+        if !self.connect_headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("user-agent")) {
+            let _ = write!(request, "User-Agent: {AGENT}\r\n");
         }
         for (name, value) in &self.connect_headers {
             let _ = write!(request, "{name}: {}\r\n", value.expose());

@@ -5,6 +5,7 @@
 
 use crate::ConnectError;
 use crate::connector::Connector;
+use base::client::AGENT;
 use base::config::ProxyConfig;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -59,7 +60,8 @@ async fn tunnel(proxy: &ProxyConfig, target: &str) -> Result<TcpStream, ConnectE
     let mut stream = Connector::Unchecked.connect(proxy.address.host(), proxy.address.port()).await.map_err(failed)?;
     let authorization =
         proxy.credentials.as_ref().map(|user| format!("Proxy-Authorization: Basic {}\r\n", BASE64_STANDARD.encode(user.expose())));
-    let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{}\r\n", authorization.unwrap_or_default());
+    let request =
+        format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\nUser-Agent: {AGENT}\r\n{}\r\n", authorization.unwrap_or_default());
     match exchange(&mut stream, &request).await.ok_or_else(|| failed(ConnectError::Interrupted))? {
         200..300 => Ok(stream),
         status => Err(ConnectError::ProxyRefused { status }),

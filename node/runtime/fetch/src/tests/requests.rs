@@ -188,6 +188,7 @@ async fn an_http_proxy_forwards_plain_requests_and_tunnels_tls() {
         assert_eq!(log.iter().map(|request| path(request)).collect::<Vec<_>>(), [plain, upstream.to_string()]);
         assert_eq!(header(&log[0], "proxy-authorization"), Some("Basic dTpw"));
         assert_eq!((header(&log[1], "Proxy-Authorization"), header(&log[1], "X-Team")), (Some("Basic dTpw"), Some("a")));
+        assert_eq!(header(&log[1], "User-Agent"), Some(base::client::AGENT));
     }
     assert!(!server.log().concat().to_lowercase().contains("proxy-authorization"));
 }

@@ -28,6 +28,7 @@ async fn the_proxy_gets_a_checked_address_and_the_receiver_none_of_its_credentia
     }
     assert_eq!(targets(&proxy), [format!("127.0.0.1:{port}"), format!("localhost:{port}")]);
     assert_eq!(header(&proxy.log()[0], "Proxy-Authorization"), Some("Basic dTpodW50ZXIy"));
+    assert_eq!(header(&proxy.log()[0], "User-Agent"), Some(base::client::AGENT));
     assert!(server.log().len() == 2 && !server.log().concat().to_lowercase().contains("proxy-authorization"));
 }
 

@@ -83,7 +83,7 @@ fn build(api: &KubernetesApi) -> Result<Client, KubernetesError> {
     config.connect_timeout = Some(CONNECT_TIMEOUT);
     config.read_timeout = Some(READ_TIMEOUT);
     config.reset_reader_on_write = true;
-    config.headers.push((USER_AGENT, HeaderValue::from_static(concat!("Flotilla/", env!("CARGO_PKG_VERSION")))));
+    config.headers.push((USER_AGENT, HeaderValue::from_static(base::client::AGENT)));
     Client::try_from(config).map_err(|error| match error {
         kube::Error::Auth(error) => KubernetesError::from_auth(&error),
         error => KubernetesError::client(error),
