@@ -54,6 +54,7 @@ impl AwsAccess {
             profile: profile.clone(),
             region: region.clone(),
             sts_endpoint: sts_endpoint.clone(),
+            proxy: config.egress.service_proxy.clone(),
         });
         let own = |source| Arc::new(Provider::new(source, Arc::clone(clock)));
         let has_instance_role = matches!(of_node, Some(CredentialSource::InstanceRole { .. }));

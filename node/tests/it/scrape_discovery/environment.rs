@@ -127,6 +127,21 @@ async fn profiles_web_identities_and_containers_supply_credentials() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_web_identity_and_the_role_of_a_profile_reach_sts_through_the_service_proxy() {
+    let servers = Servers::start().await;
+    let jobs = [ec2(&servers, "identity", ""), ec2(&servers, "role", "profile: role")].concat();
+    write(&servers.dir, "prometheus.yml", &format!("scrape_configs:\n{jobs}"));
+    let mut command = command(&servers, "AWS_REGION=r AWS_WEB_IDENTITY_TOKEN_FILE=token AWS_ROLE_ARN=a");
+    // The stand-in is also the proxy, and only it knows this name.
+    let flags = ["--auth=off", "--aws.sts-endpoint=http://sts.test", &format!("--egress.service-proxy={}", servers.url)];
+    let _node = Node::prometheus_with(&mut command, servers.dir.path(), free_ports(2), &flags);
+    for asked in ["WebIdentityToken=of-file", "RoleArn=of-profile"] {
+        receives(&servers, &format!("http://sts.test/ {asked} agent=Flotilla/"));
+    }
+    receives(&servers, "DescribeInstances Credential=ASSUMED/");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_disabled_instance_metadata_service_ends_the_chain() {
     let servers = Servers::start().await;
     let node = start(&servers, "AWS_REGION=r", &ec2(&servers, "ec2", ""));

@@ -21,7 +21,7 @@ const REFUSAL: &str = "<Response><Errors><Error><Code>Unavailable</Code><Message
 
 #[derive(Default)]
 struct Records {
-    /// The method, URI, body and credentials of each request.
+    /// The method, URI, body, credentials and user agent of each request.
     requests: Vec<String>,
     /// The requests that contain one of these texts fail.
     failing: Vec<&'static str>,
@@ -63,7 +63,7 @@ async fn respond(State(records): State<Arc<Mutex<Records>>>, method: Method, uri
     let body = String::from_utf8_lossy(&body);
     let header = |name: &str| headers.get(name).map_or("", |value| value.to_str().unwrap());
     let credentials = ["authorization", "x-amz-security-token", "x-consul-token"].map(header).join(" ");
-    let request = format!("{method} {uri} {body} {credentials}");
+    let request = format!("{method} {uri} {body} {credentials} agent={}", header("user-agent"));
     let mut records = records.lock().unwrap();
     records.requests.push(request.clone());
     if records.failing.iter().any(|text| request.contains(text)) {

@@ -6,7 +6,7 @@ use super::fetch::{self, Fetched, STS, checked, exchange};
 use super::profile::{self, ProfileSettings};
 use super::{Credentials, CredentialsError, FORM_TYPE, ProfileError, Query, Service, process};
 use crate::client::ServiceRoute;
-use crate::config::{CredentialVariables, SecretText, WebIdentity};
+use crate::config::{CredentialVariables, ProxyConfig, SecretText, WebIdentity};
 use crate::task;
 use axum::http::Request;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
@@ -52,6 +52,8 @@ pub struct DefaultChain {
     pub region: Option<String>,
     /// `--aws.sts-endpoint`.
     pub sts_endpoint: Option<String>,
+    /// `--egress.service-proxy`, through which STS is reached.
+    pub proxy: Option<ProxyConfig>,
 }
 
 /// The contents of `~/.aws/credentials` and `~/.aws/config`.
@@ -230,7 +232,7 @@ impl DefaultChain {
             session_name: SESSION_NAME,
             sts_endpoint: self.sts_url(&self.sts_region().await?),
             ca_file: self.ca_file(),
-            proxy: None,
+            proxy: self.proxy.clone(),
         };
         fetch::assume_role(&identity, session_name.unwrap_or(SESSION_NAME), &OnceCell::new()).await
     }
@@ -244,7 +246,8 @@ impl DefaultChain {
             request = request.header(name, value);
         }
         let token = own.session_token.as_ref().map(SecretText::expose);
-        fetch::from_sts(&exchange(STS, &OnceCell::new(), ServiceRoute::direct(self.ca_file()), request.body(form.into()), token).await?)
+        let route = ServiceRoute { ca_file: self.ca_file(), proxy: self.proxy.clone() };
+        fetch::from_sts(&exchange(STS, &OnceCell::new(), route, request.body(form.into()), token).await?)
     }
 }
 
