@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import json
 import os
 import secrets
 import shutil
@@ -13,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from threading import Event
 
+import grpc
 from harness import BINARY, ROOT, Process, free_address, request, run, wait_for
 
 EXAMPLE = ROOT / "deploy/production"
@@ -25,6 +27,7 @@ class Production(unittest.TestCase):
         self.web, self.rpc = ({name: free_address() for name in NODES} for _ in range(2))
         self.balancer = free_address()
         self.secret = secrets.token_hex(24)
+        self.authorization = "Basic " + base64.b64encode(f"ROOT:{self.secret}".encode()).decode()
         self.certs = self.folder / "certs"
         self.nodes = {}
         run(BINARY, "ctl", "certs", "ca", "--dir", self.certs, "--cluster-name=prod")
@@ -78,7 +81,7 @@ class Production(unittest.TestCase):
     def send_queries(self, done):
         """Returns the response to each query, or the error of its connection."""
         context = ssl.create_default_context(cafile=self.certs / "ca.crt")
-        headers = {"Authorization": "Basic " + base64.b64encode(f"ROOT:{self.secret}".encode()).decode()}
+        headers = {"Authorization": self.authorization}
         outcomes = []
         while not done.wait(0.2):
             try:
@@ -89,6 +92,28 @@ class Production(unittest.TestCase):
 
     def wait_healthy(self, address):
         wait_for("a healthy cluster", lambda: self.ctl(address, "status", check=False).startswith("The cluster is healthy."))
+
+    def test_grpc_and_unescaped_queries_work_through_the_balancer_and_at_a_node(self):
+        trust = ssl.create_default_context(cafile=self.certs / "ca.crt")
+
+        def change(command, **fields):
+            url = f"https://{self.balancer}/access/{command}"
+            return json.loads(request(url, json.dumps(fields), headers={"Authorization": self.authorization}, context=trust)[1])
+
+        self.wait_healthy(self.balancer)
+        change("create-user", name="sdk")
+        change("attach-policy", holder={"kind": "user", "name": "sdk"}, policy="AmazonPrometheusFullAccess")
+        bearer = "Bearer " + change("create-token", user="sdk")["data"]["token"]
+        for address in [self.balancer, self.web["n1"]]:
+            channel = self.enterContext(grpc.secure_channel(address, grpc.ssl_channel_credentials((self.certs / "ca.crt").read_bytes())))
+            export = channel.unary_unary("/opentelemetry.proto.collector.metrics.v1.MetricsService/Export")
+            self.assertEqual(export(b"", metadata=[("authorization", bearer)], timeout=30), b"")
+            with self.assertRaises(grpc.RpcError) as refusal:
+                export(b"", timeout=30)
+            self.assertEqual(refusal.exception.code(), grpc.StatusCode.UNAUTHENTICATED)
+            url = f'https://{address}/api/v1/query?query=absent(none{{a="b"}})>0'
+            answer = run("curl", "--globoff", "--noproxy", "*", "--cacert", self.certs / "ca.crt", "-H", f"Authorization: {bearer}", url)
+            self.assertEqual(json.loads(answer.stdout)["data"]["result"][0]["metric"], {"a": "b"})
 
     def test_the_checklist_passes_and_no_query_fails_during_a_rolling_restart(self):
         for address in [*self.web.values(), self.balancer]:

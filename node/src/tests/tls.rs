@@ -358,10 +358,10 @@ async fn https_is_served_beside_http_or_alone() {
         assert!(ask(&format!("https://{address}/"), &Site::of("one").trust(None)).await.is_err());
         let clear = ask(&format!("http://{address}/"), &trust).await.unwrap();
         assert_eq!(clear, if mode == TlsMode::Optional { "clear" } else { "this port requires HTTPS\n" });
-        // Both protocols, both versions.
+        // Both protocols, both versions. A client that offers both, as curl does, gets the one in which a query need not be escaped.
         for (versions, protocol) in [([&rustls::version::TLS12], "h2"), ([&rustls::version::TLS13], "http/1.1")] {
             let mut config = site.raw(None, &versions);
-            config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
+            config.alpn_protocols = vec![b"h2".to_vec(), protocol.as_bytes().to_vec()];
             let stream = TcpStream::connect(address).await.unwrap();
             let name = ServerName::try_from("localhost").unwrap();
             let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.unwrap();

@@ -3,15 +3,15 @@
 use super::{Format, Transport};
 use auth::ErrorName;
 use axum::body::Body;
-use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER};
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, TRAILER};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
+use http_body_util::BodyExt;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::{Value, json};
+use std::convert::Infallible;
 use std::future::ready;
 use tsdb::wire::{put_bytes, put_varint};
 
@@ -79,6 +79,8 @@ fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
 }
 
 /// An `ExportMetricsServiceResponse`. `partial` is the number of rejected points and the reason.
+///
+/// OkHttp speaks gRPC over HTTP/1.1 if a server prefers that. There a trailer is sent only if it is announced, and the body has no length.
 pub(super) fn success(format: Format, partial: Option<(u64, &str)>) -> Response {
     let message = || partial.map_or_else(Vec::new, |(points, text)| field(1, &number_and_text(points, text)));
     let body = match (format, partial) {
@@ -91,11 +93,15 @@ pub(super) fn success(format: Format, partial: Option<(u64, &str)>) -> Response 
             let message = message();
             let frame = [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat();
             let trailers = HeaderMap::from_iter([(GRPC_STATUS, HeaderValue::from(0))]);
-            Body::new(Full::new(Bytes::from(frame)).with_trailers(ready(Some(Ok(trailers)))))
+            let stream = Body::from_stream(futures::stream::iter([Ok::<_, Infallible>(frame)]));
+            Body::new(stream.with_trailers(ready(Some(Ok(trailers)))))
         }
     };
     let mut response = Response::new(body);
     response.headers_mut().insert(CONTENT_TYPE, format.content_type());
+    if format == Format::Grpc {
+        response.headers_mut().insert(TRAILER, GRPC_STATUS.into());
+    }
     response
 }
 
