@@ -67,7 +67,13 @@ async fn one_address_serves_mimirs_clients_and_no_alias_passes_a_deny() {
         let (rules, query) = (format!("{base}/prometheus/config/v1/rules"), format!("{base}/prometheus/api/v1/query?query=1"));
         assert_eq!(get(owner, &rules).await, "{}\n");
         expect(403, &fenced, Method::POST, &format!("{rules}/{ALLOY}"), ALERT).await;
-        for path in [query, format!("{base}/api/v1/query?query=1"), format!("{base}/api/v1/push")] {
+        for rules in ["api/prom/rules", "api/v1/rules"] {
+            expect(403, &fenced, Method::POST, &format!("{base}/{rules}/{ALLOY}"), ALERT).await;
+            expect(202, owner, Method::POST, &format!("{base}/{rules}/cortex"), "name: g\nrules: [{record: r, expr: none}]").await;
+            expect(202, owner, Method::DELETE, &format!("{base}/{rules}/cortex/g"), "").await;
+        }
+        let others = ["api/v1/query?query=1", "api/v1/push", "api/prom/api/v1/query?query=1", "api/prom/push"];
+        for path in others.map(|path| format!("{base}/{path}")).into_iter().chain([query]) {
             get(owner, &path).await;
             expect(403, &fenced, Method::GET, &path, "").await;
         }

@@ -1,8 +1,8 @@
 //! Other spellings of paths. Each is replaced by the path of a route before the request is routed, so access control, the audit log and
 //! CORS see only the routes of the table.
 //!
-//! A client appends to a base address: `[/workspaces/ID][/mimir][/prometheus]`. Slashes may be doubled only where it joins the two.
-//! Elsewhere an empty segment is more likely a missing name, and `DELETE /config/v1/rules//a` must not delete the namespace `a`.
+//! A client appends to a base address: `[/workspaces/ID][/mimir][/prometheus or /api/prom]`. Slashes may be doubled only where it joins
+//! the two. Elsewhere an empty segment is more likely a missing name, and `DELETE /config/v1/rules//a` must not delete the namespace `a`.
 
 use axum::http::request::Parts;
 use axum::http::uri::PathAndQuery;
@@ -73,10 +73,14 @@ fn canonical(sent: &str) -> Option<String> {
         None => ("", path),
     };
     let (is_mimir, rest) = take(joined(rest), "/mimir");
-    let (is_prometheus, rest) = take(rest, "/prometheus");
+    let (is_cortex, rest) = take(rest, "/api/prom");
+    let (is_prometheus, rest) = if is_cortex { (true, rest) } else { take(rest, "/prometheus") };
     let (has_prefix, is_below) = (is_mimir || is_prometheus, |name| after(rest, name).is_some());
     let is_api = ["/api/v1", "/config/v1", "/federate"].into_iter().any(is_below);
-    let pieces = match (rest, after(rest, "/alertmanager").filter(|_| !is_prometheus).map(joined)) {
+    let pieces = match (rest, after(rest, "/alertmanager").filter(|_| is_cortex || !is_prometheus).map(joined)) {
+        ("/push", _) if is_cortex => [workspace, "/api/v1", rest],
+        _ if is_cortex && is_below("/rules") => [workspace, "/config/v1", rest],
+        _ if is_cortex && is_below("/api/v2") => [workspace, "/alertmanager", rest],
         ("" | "/", _) if has_prefix && workspace.is_empty() => ["", "/-/ready", ""],
         (_, Some("" | "/")) if workspace.is_empty() => ["", "/-/ready", ""],
         ("" | "/", _) | (_, Some("" | "/")) if has_prefix => [workspace, "/", ""],
@@ -84,7 +88,9 @@ fn canonical(sent: &str) -> Option<String> {
         ("/otlp/v1/metrics", _) if !workspace.is_empty() => [workspace, "/api/v1", rest],
         // Mimir has the Alertmanager configuration where Prometheus lists alerts, and Cortex has rule groups where it lists rules.
         ("/api/v1/alerts" | "/api/v1/status/buildinfo", _) if is_mimir && !is_prometheus => [workspace, "/mimir", rest],
-        _ if is_mimir && !is_prometheus && is_below("/api/v1/rules") => [workspace, "/config", &rest["/api".len()..]],
+        _ if !is_prometheus && is_below("/api/v1/rules") && (is_mimir || rest != "/api/v1/rules") => {
+            [workspace, "/config", &rest["/api".len()..]]
+        }
         (_, Some(tail)) if is_mimir && !tail.starts_with("/-/") => [workspace, "/mimir/alertmanager", tail],
         (_, Some(tail)) => [workspace, "/alertmanager", tail],
         _ if is_prometheus && workspace.is_empty() && (is_api || rest == "/health") => ["", "/prometheus", rest],
@@ -99,6 +105,9 @@ fn canonical(sent: &str) -> Option<String> {
 mod tests {
     use super::*;
     use crate::routes;
+    use axum::http::Method;
+    use axum::routing::MethodFilter;
+    use proptest::prelude::*;
 
     #[test]
     fn the_paths_of_routes_stay_and_may_be_joined_with_a_second_slash() {
@@ -138,10 +147,63 @@ mod tests {
         }
     }
 
+    /// Returns the endpoint that answers, and whether the path names its workspace.
+    fn answering(method: &Method, sent: &str) -> Option<(routes::Endpoint, bool)> {
+        let (path, method) = (canonical(sent).unwrap_or_else(|| sent.to_owned()), MethodFilter::try_from(method.clone()).unwrap());
+        let route = routes::all().find(|route| route.path == path && route.methods.or(method) == route.methods)?;
+        Some((route.endpoint, route.workspace == routes::WorkspaceSource::Path))
+    }
+
+    #[test]
+    fn the_paths_of_cortex_work_below_mimir_and_at_the_root_unless_prometheus_has_them() {
+        // Methods, the path in Cortex, and the route that does the same.
+        let table = "POST /api/prom/push /api/v1/push
+            POST /api/prom/api/v1/read /api/v1/read
+            GET,POST /api/prom/api/v1/query_range /api/v1/query_range
+            GET /api/prom/api/v1/label/{name}/values /api/v1/label/{name}/values
+            GET /api/prom/api/v1/status/buildinfo /api/v1/status/buildinfo
+            GET /api/prom/api/v1/rules /api/v1/rules
+            GET /api/prom/api/v1/alerts /api/v1/alerts
+            GET /api/prom/rules /config/v1/rules
+            GET,POST,DELETE /api/prom/rules/{name} /config/v1/rules/{name}
+            GET,DELETE /api/prom/rules/{name}/{group} /config/v1/rules/{name}/{group}
+            GET,POST /api/prom/api/v2/silences /alertmanager/api/v2/silences
+            GET,POST /api/prom/alertmanager/api/v2/alerts /alertmanager/api/v2/alerts
+            GET /api/v1/rules /config/v1/rules
+            GET,POST,DELETE /api/v1/rules/{name} /config/v1/rules/{name}
+            GET,DELETE /api/v1/rules/{name}/{group} /config/v1/rules/{name}/{group}
+            GET,POST,DELETE /api/v1/alerts /mimir/api/v1/alerts";
+        for row in table.lines() {
+            let [methods, cortex, own] = row.split_whitespace().collect::<Vec<_>>()[..] else { panic!("{row}") };
+            for base in ["", "/", "/mimir", "/mimir/", "/workspaces/{workspace}", "/workspaces/{workspace}/mimir"] {
+                let sent = format!("{base}{cortex}");
+                let is_taken = !base.contains("mimir") && routes::all().any(|route| route.path == cortex);
+                for method in methods.split(',').map(|method| method.parse::<Method>().unwrap()) {
+                    let expected = if is_taken { answering(&method, cortex) } else { Some(answering(&method, own).unwrap()) };
+                    let expected = expected.map(|(endpoint, _)| (endpoint, base.contains("workspaces")));
+                    assert_eq!(answering(&method, &sent), expected, "{method} {sent}");
+                }
+            }
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_path_below_api_prom_keeps_its_workspace_and_reaches_only_the_apis_of_its_clients(
+            base in "(/workspaces/w)?(/mimir)?",
+            rest in "(/|/push|/rules|/api/v[12]|/alertmanager|/api/prom|/mimir|/prometheus|/workspaces/x|/policy|/access|/cluster){0,4}",
+        ) {
+            let Some(path) = canonical(&format!("{base}/api/prom{rest}")) else { return Ok(()) };
+            let below = path.strip_prefix(base.trim_end_matches("/mimir")).unwrap();
+            let apis = ["/api/v1", "/config/v1/rules", "/alertmanager", "/mimir/alertmanager", "/prometheus/api/v1", "/-/ready"];
+            prop_assert!(below == "/" || apis.iter().any(|api| after(below, api).is_some()), "{path}");
+        }
+    }
+
     #[test]
     fn a_missing_name_and_a_path_outside_the_apis_lead_nowhere_else() {
         let paths = "/config/v1/rules//a /workspaces//policy /workspaces/ /mimir/cluster/status /mimir/workspaces/w /prometheus/access \
-            /workspaces/w/mimir/policy /mimirs/api/v1/query /tags/a//b *";
+            /workspaces/w/mimir/policy /mimirs/api/v1/query /tags/a//b /api/prom/access /api/prometheus/push /prometheus/push /push *";
         paths.split_whitespace().chain([""]).for_each(|path| assert_eq!(canonical(path), None, "{path}"));
     }
 
