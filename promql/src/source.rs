@@ -4,6 +4,7 @@ pub(crate) mod labelled;
 pub(crate) mod resident;
 mod split;
 
+pub use labelled::with_common_label;
 pub use split::{Needs, Split};
 
 use crate::error::EvalError;

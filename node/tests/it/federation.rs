@@ -1,7 +1,11 @@
 //! Queries over several workspaces together: what one workspace with all series would answer, as far as who asks may see them.
 
 use crate::support::{Caller, Shared, Up, Who, World, caller_as, now_ms, remote_write, send_once, series};
+use base::client::escape;
 use proto::prometheus::{Exemplar, Label, MetricMetadata, TimeSeries, WriteRequest};
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -112,6 +116,93 @@ async fn several_workspaces_answer_as_one_that_has_the_series_of_all() {
     let header = owner.client.get(format!("{}/prometheus/api/v1/query?query=count(m)", up.urls()[0])).header("X-Scope-OrgID", &both);
     let count: Value = header.send().await.unwrap().json().await.unwrap();
     assert_eq!(count["data"]["result"][0]["value"][1], "14", "{count}");
+}
+
+const TENANT: &str = "__tenant_id__";
+const DISPLACED: &str = "original___tenant_id__";
+/// As [`STORED`], for [`TENANT`].
+const STORED_TENANT: &str = "_xtenant_id__";
+
+/// Returns a route and its parameter, which names [`TENANT`] or [`DISPLACED`].
+fn tenant_request(dice: &mut StdRng, ids: [&str; 2]) -> (String, &'static str, String) {
+    let mut matcher = |names: &[&str]| {
+        let (name, operator) = (names.choose(dice).unwrap(), ["=", "!=", "=~", "!~"].choose(dice).unwrap());
+        format!("{name}{operator}'{}'", [ids[0], ids[1], "", ".+"].choose(dice).unwrap())
+    };
+    let selector = format!("m{{{},{}}}", matcher(&[TENANT, DISPLACED]), matcher(&[TENANT, DISPLACED, LABEL, "i"]));
+    let name = *[TENANT, DISPLACED, LABEL].choose(dice).unwrap();
+    let queries = [
+        selector.clone(),
+        format!("sum by ({name}) ({selector})"),
+        format!("count without ({name}, i) ({selector})"),
+        format!("sum by ({TENANT}, {name}) (m)"),
+        format!("m / on ({name}) group_left sum by ({name}) ({selector})"),
+        format!("label_replace(m, 'from', '$1', '{TENANT}', '(.*)')"),
+        format!("absent({selector})"),
+    ];
+    match dice.random_range(0..6) {
+        0 => ("series".to_owned(), "match[]", selector),
+        1 => ("labels".to_owned(), "match[]", selector),
+        2 => (format!("label/{name}/values"), "match[]", if dice.random() { selector } else { "m".to_owned() }),
+        _ => ("query".to_owned(), "query", queries.choose(dice).unwrap().clone()),
+    }
+}
+
+#[tokio::test]
+async fn the_tenant_label_means_the_workspace_except_in_a_policy_and_in_a_query_of_one_workspace() {
+    let shared = Shared::node_with_auth().await;
+    let world = World::shared(&shared);
+    let (open, part, all) = (shared.id.clone(), world.workspace("part").await, world.workspace("all").await);
+    let owner = caller_as(&shared, &world.user("owner", &["aps:*"], json!("*")).await);
+    let arn = |id: &str| format!("arn:aws:aps:us-east-1:000000000000:workspace/{id}");
+    let condition = json!({"StringEquals": {"aps:LabelMatchers": format!("{{{TENANT}!=\"{part}\"}}")}});
+    let reads = json!(["aps:QueryMetrics", "aps:GetSeries", "aps:GetLabels"]);
+    let statements = json!([
+        {"Effect": "Allow", "Action": reads, "Resource": [arn(&open), arn(&all)]},
+        {"Effect": "Allow", "Action": reads, "Resource": arn(&part), "Condition": condition},
+    ]);
+    let reader = caller_as(&shared, &world.user_with("reader", statements).await);
+
+    // Only imports and rules can store the label. The workspace `all` has what the reader may see, with the labels that Cortex shows.
+    let t = now_ms() / 1000 * 1000;
+    let line = |metric: Value, value: usize| format!("{}\n", json!({"metric": metric, "values": [1 << value], "timestamps": [t]}));
+    let mut visible = String::new();
+    for (number, id) in [&open, &part].into_iter().enumerate() {
+        let mut own = String::new();
+        for (at, (stored, i)) in ["", &open, &part].into_iter().flat_map(|stored| [(stored, ""), (stored, "1")]).enumerate() {
+            let labels = |pairs: &[(&str, &str)]| {
+                let all = [("__name__", "m"), ("i", i)].into_iter().chain(pairs.iter().copied());
+                all.filter(|(_, value)| !value.is_empty()).collect::<Value>()
+            };
+            own += &line(labels(&[(TENANT, stored)]), 6 * number + at);
+            if *id == open || stored != part {
+                visible += &line(labels(&[(STORED_TENANT, id), (&DISPLACED.replace(TENANT, STORED_TENANT), stored)]), 6 * number + at);
+            }
+        }
+        owner.succeed(Method::POST, &path(id, "import"), own).await;
+    }
+    owner.succeed(Method::POST, &path(&all, "import"), visible).await;
+
+    let (both, time) = (format!("{open}|{part}"), (t / 1000).to_string());
+    let ask = async |ids: &str, route: &str, name: &str, text: &str| {
+        let (status, mut answer) = reader.get(0, &path(ids, route), &[(name, text), ("time", &time)]).await;
+        assert_eq!(status, StatusCode::OK, "{route} {text}: {answer}");
+        answer["data"].take()
+    };
+    let stand_in = |text: &str| text.replace(LABEL, TENANT).replace(TENANT, STORED_TENANT);
+    let examples = [format!("m{{{TENANT}='{open}'}}"), format!("m{{{TENANT}!='{open}'}}")].map(|text| ("query".to_owned(), "query", text));
+    let mut dice = StdRng::seed_from_u64(1);
+    for (route, name, text) in examples.into_iter().chain((0..150).map(|_| tenant_request(&mut dice, [&open, &part]))) {
+        let expected = ask(&all, &stand_in(&route), name, &stand_in(&text)).await.to_string();
+        assert_eq!(ask(&both, &route, name, &text).await.to_string().replace(TENANT, STORED_TENANT), expected, "{route} {text}");
+    }
+
+    let count =
+        async |ids: &str, selector: &str| ask(ids, "query", "query", &format!("count({selector})")).await["result"][0]["value"][1].take();
+    let of_open = format!("m{{{TENANT}='{open}'}}");
+    assert_eq!([count(&both, &of_open).await, count(&open, &of_open).await, count(&part, &of_open).await], ["6", "2", "2"]);
+    let federated = reader.succeed(Method::GET, &format!("/workspaces/{both}/federate?match[]={}", escape(&of_open)), "").await.text();
+    assert_eq!([&open, &part].map(|id| federated.matches(&format!("{LABEL}=\"{id}\"")).count()), [6, 0], "{federated}");
 }
 
 /// Tells what a family is.

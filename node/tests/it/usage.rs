@@ -73,6 +73,7 @@ async fn every_read_path_counts_also_if_its_answer_is_cached_or_empty() {
     read(&caller, 0, "/api/v1/label/__name__/values", &[("match[]", "{__name__=~'.*nev.*'}")]).await;
     let both = format!("/workspaces/default|{other}/api/v1/query");
     read(&caller, 0, &both, &[("query", &format!("both or never{{__workspace__='{other}'}}"))]).await;
+    read(&caller, 0, &both, &[("query", &format!("never{{__tenant_id__='{other}'}}"))]).await;
     let matchers = vec![remote_read::LabelMatcher { name: "__name__".to_owned(), value: "remote".to_owned(), ..Default::default() }];
     let query = remote_read::Query { end_timestamp_ms: now_ms(), matchers, ..Default::default() };
     let request = remote_read::ReadRequest { queries: vec![query], ..Default::default() };
@@ -85,7 +86,7 @@ async fn every_read_path_counts_also_if_its_answer_is_cached_or_empty() {
         "values": 1,
     });
     assert_eq!(counts(&caller, "default", &[]).await, expected);
-    assert_eq!(counts(&caller, &other, &[]).await, json!({"both": 1, "cached": 0, "never": 1}));
+    assert_eq!(counts(&caller, &other, &[]).await, json!({"both": 1, "cached": 0, "never": 2}));
     assert_eq!(counts(&caller, "default", &[("le", "0")]).await, json!({"never": 0}));
     assert_eq!(counts(&caller, "default", &[("match_pattern", "ch|ev")]).await, json!({"cached": 3, "never": 0}));
     assert_eq!(counts(&caller, "default", &[("limit", "2")]).await, json!({"both": 1, "never": 0}));

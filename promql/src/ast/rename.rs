@@ -1,13 +1,17 @@
 //! Gives a label another name throughout an expression.
 
 use super::{Expr, ExprKind};
+use std::cell::Cell;
 
 impl Expr {
-    /// Replaces the label name `from` by `to` in matchers, groupings, vector matchings and the arguments that name a label.
-    pub fn rename_label(&mut self, from: &str, to: &str) {
+    /// Replaces the label name `from` by `to` in matchers, groupings, vector matchings and the arguments that name a label. Returns
+    /// whether any of them has it.
+    pub fn rename_label(&mut self, from: &str, to: &str) -> bool {
+        let is_found = Cell::new(false);
         let rename = |name: &mut String| {
             if name == from {
                 to.clone_into(name);
+                is_found.set(true);
             }
         };
         // A chain of operators can be too long for recursion.
@@ -15,7 +19,10 @@ impl Expr {
         while let Some(expr) = pending.pop() {
             match &mut expr.kind {
                 ExprKind::Number { .. } => {}
-                ExprKind::String(text) if text == from.as_bytes() => *text = to.into(),
+                ExprKind::String(text) if text == from.as_bytes() => {
+                    *text = to.into();
+                    is_found.set(true);
+                }
                 ExprKind::String(_) => {}
                 ExprKind::Vector(selector) | ExprKind::Matrix { selector, .. } => {
                     selector.matchers.iter_mut().for_each(|matcher| rename(&mut matcher.name));
@@ -41,6 +48,7 @@ impl Expr {
                 }
             }
         }
+        is_found.get()
     }
 }
 
@@ -80,7 +88,7 @@ mod tests {
         fn a_renamed_expression_is_the_one_that_was_written_with_the_new_name(template in template()) {
             let parsed = |name: &str| parse_with(&template.replace("NAME", name), Options::ALL).unwrap();
             let mut renamed = parsed("old");
-            renamed.rename_label("old", "new");
+            prop_assert!(renamed.rename_label("old", "new") && !renamed.rename_label("old", "new"));
             prop_assert_eq!(renamed, parsed("new"));
         }
     }

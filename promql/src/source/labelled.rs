@@ -16,14 +16,20 @@ pub(crate) struct CommonLabel {
     pub(crate) value: String,
 }
 
+/// Returns the labels of a series as a [labelled](crate::Fragment::labelled) fragment shows them.
+#[must_use]
+pub fn with_common_label(labels: &Labels, name: &str, value: &str) -> Labels {
+    let mut all = LabelsBuilder::from_labels(labels);
+    if let Some(stored) = labels.get(name) {
+        all.set(&format!("{DISPLACED_PREFIX}{name}"), stored);
+    }
+    all.set(name, value);
+    all.build()
+}
+
 impl CommonLabel {
     fn beside(&self, labels: &Labels) -> Labels {
-        let mut all = LabelsBuilder::from_labels(labels);
-        if let Some(stored) = labels.get(&self.name) {
-            all.set(&format!("{DISPLACED_PREFIX}{}", self.name), stored);
-        }
-        all.set(&self.name, &self.value);
-        all.build()
+        with_common_label(labels, &self.name, &self.value)
     }
 
     /// A series with the label; copies its samples only if others hold them.

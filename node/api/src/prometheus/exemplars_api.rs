@@ -34,7 +34,8 @@ async fn read_exemplars(node: &ApiHandle, workspaces: &Federation, params: &Para
         return Err(ApiError::bad_data("end timestamp must not be before start timestamp"));
     }
     let options = node.cluster().config().query.parser_options();
-    let expr = promql::parse_with(checked_query(node, params)?, options).map_err(ApiError::bad_data)?;
+    let mut expr = promql::parse_with(checked_query(node, params)?, options).map_err(ApiError::bad_data)?;
+    let workspaces = &*workspaces.for_query(&mut expr);
     let matcher_sets = selectors(&expr);
     if matcher_sets.is_empty() {
         return Ok(StatusCode::NO_CONTENT.into_response());

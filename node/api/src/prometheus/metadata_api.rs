@@ -11,7 +11,7 @@ use crate::http::respond;
 use axum::response::Response;
 use model::Labels;
 use query::CancelOnDrop;
-use query::federation::{Federation, Member, WORKSPACE_LABEL};
+use query::federation::{DISPLACED_LABEL, Federation, Member};
 use query::gaps::Gaps;
 use std::collections::BTreeSet;
 use storage::read::fragment_service::{Found, ReadKind, ReadSpec};
@@ -57,12 +57,13 @@ pub async fn labels(node: &ApiHandle, workspaces: &Federation, params: &Params) 
 async fn read_labels(node: &ApiHandle, workspaces: &Federation, params: &Params, memory: Claim) -> Result<Response, ApiError> {
     let limit = params.limit("limit")?;
     let found = read(node, workspaces, params, ReadKind::LabelNames, limit, memory).await?;
+    let label = found.first().and_then(|(member, _)| member.label());
     let mut names = texts_of(found);
-    if workspaces.only().is_none()
-        && !names.is_empty()
-        && let Err(at) = names.binary_search_by(|name| name.as_str().cmp(WORKSPACE_LABEL))
-    {
-        names.insert(at, WORKSPACE_LABEL.to_owned());
+    if let Some(label) = label.filter(|_| !names.is_empty()) {
+        let added = if names.iter().any(|name| name == label) { DISPLACED_LABEL } else { label };
+        if let Err(at) = names.binary_search_by(|name| name.as_str().cmp(added)) {
+            names.insert(at, added.to_owned());
+        }
     }
     Ok(texts(&names, limit, &gaps(workspaces, params)))
 }
@@ -87,7 +88,7 @@ async fn read_label_values(
         return Err(ApiError::bad_data(format!("invalid label name: {}", model::labels::quote(name))));
     }
     let limit = params.limit("limit")?;
-    if label == WORKSPACE_LABEL && workspaces.only().is_none() {
+    if workspaces.members().iter().all(|member| member.stored_name(&label).is_none()) {
         // Those that have any such series.
         let found = read(node, workspaces, params, ReadKind::Series, Some(1), memory).await?;
         let has_any = |parts: &[Found]| parts.iter().any(|part| matches!(part, Found::Series(series) if !series.is_empty()));
@@ -105,10 +106,10 @@ pub(super) async fn metric_names(node: &ApiHandle, workspaces: &Federation, memo
 }
 
 /// What was found in each workspace.
-type Parts<'a> = Vec<(&'a Member, Vec<Found>)>;
+type Parts = Vec<(Member, Vec<Found>)>;
 
 /// Returns the texts of all parts, sorted and distinct.
-fn texts_of(found: Parts<'_>) -> Vec<String> {
+fn texts_of(found: Parts) -> Vec<String> {
     let texts = |part| if let Found::Texts(texts) = part { texts } else { Vec::new() };
     let mut all: Vec<String> = found.into_iter().flat_map(|(_, parts)| parts).flat_map(texts).collect();
     // The stable sort only has to merge the sorted parts.
@@ -128,16 +129,17 @@ fn texts(found: &[String], limit: Option<usize>, gaps: &[String]) -> Response {
     marked(respond::json(strings_body(&shown, Annotations { warnings: &warnings, infos: &[] })), gaps)
 }
 
-async fn read<'w>(
+async fn read(
     node: &ApiHandle,
-    workspaces: &'w Federation,
+    workspaces: &Federation,
     params: &Params,
     kind: ReadKind,
     limit: Option<usize>,
     memory: Claim,
-) -> Result<Parts<'w>, ApiError> {
+) -> Result<Parts, ApiError> {
     let (start_ms, end_ms) = params.interval()?;
-    let matcher_sets = super::query_api::matcher_sets(node, &params.all("match[]").collect::<Vec<_>>()).await?;
+    let mut matcher_sets = super::query_api::matcher_sets(node, &params.all("match[]").collect::<Vec<_>>()).await?;
+    let workspaces = &*workspaces.for_selectors(&mut matcher_sets);
     let shown = if let ReadKind::LabelValues { label } = &kind { Some(label) } else { None };
     // A search among the metric names, as in a query editor, reads none of the metrics.
     if shown.is_none_or(|label| label != model::labels::METRIC_NAME) {
@@ -147,10 +149,9 @@ async fn read<'w>(
     let limit = limit.map(|l| l.saturating_add(1));
     let spec = ReadSpec { matcher_sets, limit, memory: Some(memory), ..ReadSpec::new(kind, start_ms, end_ms) };
     let cancel = CancelOnDrop::default();
-    workspaces
-        .read(node.query(), &spec, Instant::now() + node.cluster().config().query.timeout, &cancel.cancelled)
-        .await
-        .map_err(read_error)
+    let deadline = Instant::now() + node.cluster().config().query.timeout;
+    let found = workspaces.read(node.query(), &spec, deadline, &cancel.cancelled).await.map_err(read_error)?;
+    Ok(found.into_iter().map(|(member, parts)| (member.clone(), parts)).collect())
 }
 
 fn cut<T>(mut all: Vec<T>, limit: Option<usize>) -> (Vec<T>, Vec<String>) {

@@ -175,7 +175,8 @@ struct MetadataJson<'a> {
     unit: &'a str,
 }
 
-async fn metadata(node: &ApiHandle, workspaces: &Federation, request: MetadataRequest) -> Result<Vec<u8>, ApiError> {
+async fn metadata(node: &ApiHandle, workspaces: &Federation, mut request: MetadataRequest) -> Result<Vec<u8>, ApiError> {
+    let workspaces = &*workspaces.for_selectors(std::slice::from_mut(&mut request.matchers));
     let all = gather(node, workspaces, &Filter { active: true, metadata: Some(request.metric.clone()), ..Filter::default() }).await?;
     base::task::blocking(move || metadata_body(&all, &request)).await.map_err(unavailable)
 }

@@ -2,6 +2,9 @@
 //!
 //! Of several every series has the label `__workspace__`, as if it were stored. Conditions on it choose workspaces and reach no shard; the
 //! label is set where the series are read, so that shards compute their shares of such a query as of any other.
+//!
+//! Cortex and Mimir call that label `__tenant_id__`. A request that uses this name gets the label under it. Unlike `__workspace__`, it can
+//! also be stored, and the request then knows the stored one as [`DISPLACED_LABEL`].
 
 use crate::QueryHandle;
 use base::scope::Scope;
@@ -10,17 +13,23 @@ use db_client::query::Barriers;
 use futures::future::try_join_all;
 use meta::otlp::Delta;
 use meta::quotas::Quotas;
-use model::labels::LabelsBuilder;
 use model::{Labels, Matcher};
 use promql::Fragment;
+use promql::ast::Expr;
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use storage::read::fragment_service::{Found, ReadError, ReadSpec};
+use storage::read::fragment_service::{Found, ReadError, ReadKind, ReadSpec};
 use storage::read::scatter::{scatter, shards_in_range};
 use storage::read::stale::StaleReads;
 use tokio::time::Instant;
 
 pub use base::scope::{TENANT_LABEL, WORKSPACE_LABEL};
+
+/// The name of a stored [`TENANT_LABEL`] where that label means the workspace.
+pub const DISPLACED_LABEL: &str = "original___tenant_id__";
+/// A request that has one of these names gets [`TENANT_LABEL`].
+const TENANT_NAMES: [&str; 2] = [TENANT_LABEL, DISPLACED_LABEL];
 
 /// One workspace of a request.
 #[derive(Clone, Debug)]
@@ -69,6 +78,33 @@ impl Federation {
                 })
                 .collect(),
         )
+    }
+
+    /// Returns the workspaces with the label by which a query tells them apart. If it uses both names, it is left with [`TENANT_LABEL`].
+    #[must_use]
+    pub fn for_query(&self, expr: &mut Expr) -> Cow<'_, Self> {
+        // Renaming a label to itself only looks for it.
+        if self.only().is_some() || !TENANT_NAMES.iter().any(|name| expr.rename_label(name, name)) {
+            return Cow::Borrowed(self);
+        }
+        expr.rename_label(WORKSPACE_LABEL, TENANT_LABEL);
+        Cow::Owned(self.with_tenant_label())
+    }
+
+    /// As [`Self::for_query`], for selectors. Not for a [scan](crate::scan), whose shards sort by [`WORKSPACE_LABEL`].
+    #[must_use]
+    pub fn for_selectors(&self, selectors: &mut [Vec<Matcher>]) -> Cow<'_, Self> {
+        if self.only().is_some() || !selectors.iter().flatten().any(|matcher| TENANT_NAMES.contains(&matcher.name.as_str())) {
+            return Cow::Borrowed(self);
+        }
+        for matcher in selectors.iter_mut().flatten().filter(|matcher| matcher.name == WORKSPACE_LABEL) {
+            TENANT_LABEL.clone_into(&mut matcher.name);
+        }
+        Cow::Owned(self.with_tenant_label())
+    }
+
+    fn with_tenant_label(&self) -> Self {
+        Self(self.0.iter().map(|member| Member { label: Some(TENANT_LABEL), ..member.clone() }).collect())
     }
 
     /// Makes the queries of these workspaces share their read barriers.
@@ -128,7 +164,7 @@ impl Federation {
         self.0.iter().any(|member| member.workspace.record.service.otlp.delta == Delta::Counter)
     }
 
-    /// Reads `spec`, whose matchers are as they were asked for, from every workspace in which they can find something. Tells what each
+    /// Reads `spec`, whose labels are named as in the request, from every workspace in which it can find something. Tells what each
     /// found, without the label of several.
     ///
     /// # Errors
@@ -143,7 +179,10 @@ impl Federation {
         let mut reads = Vec::with_capacity(self.0.len());
         for member in &self.0 {
             let Some(matcher_sets) = member.selectors(&spec.matcher_sets) else { continue };
-            let spec = ReadSpec { matcher_sets, stale_reads: member.stale_reads.clone(), ..spec.clone() };
+            let mut spec = ReadSpec { matcher_sets, stale_reads: member.stale_reads.clone(), ..spec.clone() };
+            if let ReadKind::LabelValues { label } = &mut spec.kind {
+                *label = member.stored_name(label).unwrap_or(WORKSPACE_LABEL).to_owned();
+            }
             reads.push(async move { Ok((member, scatter(node.storage(), &member.workspace.record, spec, deadline, cancelled).await?)) });
         }
         try_join_all(reads).await
@@ -169,11 +208,43 @@ impl Member {
         Self { workspace, ..self.clone() }
     }
 
+    /// The label under which its series carry its id, if they do.
+    #[must_use]
+    pub fn label(&self) -> Option<&'static str> {
+        self.label
+    }
+
+    /// Returns the stored label that the request means by `name`, or `None` if it means the workspace.
+    #[must_use]
+    pub fn stored_name<'a>(&self, name: &'a str) -> Option<&'a str> {
+        match (self.label, name) {
+            (Some(_), WORKSPACE_LABEL | TENANT_LABEL) => None,
+            (Some(_), DISPLACED_LABEL) => Some(TENANT_LABEL),
+            _ => Some(name),
+        }
+    }
+
+    /// Returns the matchers of a selector on stored labels, or `None` if it excludes this workspace.
+    pub(crate) fn stored_matchers(&self, selector: &[Matcher]) -> Option<Vec<Matcher>> {
+        let mut stored = Vec::with_capacity(selector.len());
+        for matcher in selector {
+            match self.stored_name(&matcher.name) {
+                Some(name) => {
+                    let mut matcher = matcher.clone();
+                    name.clone_into(&mut matcher.name);
+                    stored.push(matcher);
+                }
+                None if matcher.matches(self.id()) => {}
+                None => return None,
+            }
+        }
+        Some(stored)
+    }
+
     /// What is asked of its shards for series that any of `selectors` selects, no selector selecting all; none if there can be no such series.
     #[must_use]
     pub fn selectors(&self, selectors: &[Vec<Matcher>]) -> Option<Vec<Vec<Matcher>>> {
-        let Some(label) = self.label else { return Some(self.reads.cut(selectors.to_vec())) };
-        let left: Vec<_> = selectors.iter().filter_map(|selector| Matcher::given(selector, label, self.id())).collect();
+        let left: Vec<_> = selectors.iter().filter_map(|selector| self.stored_matchers(selector)).collect();
         (selectors.is_empty() || !left.is_empty()).then(|| self.reads.cut(left))
     }
 
@@ -191,9 +262,7 @@ impl Member {
     #[must_use]
     pub fn labels(&self, stored: Labels) -> Labels {
         let Some(label) = self.label else { return stored };
-        let mut labels = LabelsBuilder::from_labels(&stored);
-        labels.set(label, self.id());
-        labels.build()
+        promql::source::with_common_label(&stored, label, self.id())
     }
 
     /// Series that may be read.

@@ -103,9 +103,10 @@ pub fn run<'a>(node: &'a QueryHandle, workspaces: &'a Federation, request: Query
             let slot = wait_for_extra_slot(node.long_slots(), workspaces, &active, began + request.timeout);
             _long_slot = Some(span::timed("query_queue", slot).await?);
         }
-        let expr = span::timed("parse", super::parse::query(node, &request.text)).await?;
+        let mut expr = span::timed("parse", super::parse::query(node, &request.text)).await?;
         blocked::check_query(node, workspaces, &request.text, &expr)?;
-        run_charged(node, workspaces, request, &expr, began, Class::Query).await
+        let workspaces = workspaces.for_query(&mut expr);
+        run_charged(node, &workspaces, request, &expr, began, Class::Query).await
     })
 }
 

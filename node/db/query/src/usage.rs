@@ -12,7 +12,7 @@ pub use tally::Tracker;
 pub(crate) use sender::Outbox;
 
 use crate::QueryHandle;
-use crate::federation::{Federation, Member, WORKSPACE_LABEL};
+use crate::federation::{Federation, Member};
 use metric_usage::{Demand, Fact, Names, age_class_ms};
 use model::{Matcher, Timestamp};
 use promql::Plan;
@@ -35,7 +35,7 @@ pub(crate) fn note_query(node: &QueryHandle, workspaces: &Federation, text: &str
         if node.usage().count_again(member.id(), key) {
             continue;
         }
-        let mut facts = Facts::of(workspaces, member);
+        let mut facts = Facts::of(member);
         for selector in selectors(plan) {
             facts.add(selector.matchers, Demand { labels: selector.labels(), age_ms: age_ms(selector.after_ms) });
             if let Some(metric) = exact_name(selector.matchers).filter(|_| is_alone)
@@ -59,7 +59,7 @@ pub fn note_selectors(
     let Some(now_ms) = now_ms(node).filter(|_| !matcher_sets.is_empty()) else { return };
     let age_ms = age_class_ms(now_ms.saturating_sub(start_ms));
     for member in workspaces.members() {
-        let mut facts = Facts::of(workspaces, member);
+        let mut facts = Facts::of(member);
         for matchers in matcher_sets {
             facts.add(matchers, Demand { labels: shown.map(|label| needed_labels(matchers, slice::from_ref(label))), age_ms });
         }
@@ -75,25 +75,20 @@ fn now_ms(node: &QueryHandle) -> Option<Timestamp> {
 /// What one request asks of one workspace.
 struct Facts<'a> {
     member: &'a Member,
-    is_federated: bool,
     demands: BTreeMap<Names, Demand>,
 }
 
 impl<'a> Facts<'a> {
-    fn of(workspaces: &Federation, member: &'a Member) -> Self {
-        Self { member, is_federated: workspaces.only().is_none(), demands: BTreeMap::new() }
+    fn of(member: &'a Member) -> Self {
+        Self { member, demands: BTreeMap::new() }
     }
 
     fn add(&mut self, matchers: &[Matcher], mut demand: Demand) {
-        let names = if self.is_federated {
-            // A workspace must not learn what was asked of the others.
-            let Some(own) = Matcher::given(matchers, WORKSPACE_LABEL, self.member.id()) else { return };
-            demand.labels.iter_mut().for_each(|labels| labels.retain(|label| label != WORKSPACE_LABEL));
-            Names::of(&own)
-        } else {
-            Names::of(matchers)
-        };
-        demand.add_to(&mut self.demands, names);
+        // A workspace must not learn what was asked of the others.
+        let Some(own) = self.member.stored_matchers(matchers) else { return };
+        let stored = |label: String| self.member.stored_name(&label).map(str::to_owned);
+        demand.labels = demand.labels.map(|labels| labels.into_iter().filter_map(stored).collect());
+        demand.add_to(&mut self.demands, Names::of(&own));
     }
 
     fn count(self, node: &QueryHandle, key: Option<u64>) {
