@@ -39,6 +39,7 @@ data:
                 - {source_labels: [__meta_kubernetes_namespace], target_label: namespace}
                 - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
     processors:
+      memory_limiter: {check_interval: 1s, limit_percentage: 80, spike_limit_percentage: 20}
       attributes:
         actions: [{key: cluster, value: example, action: insert}]
       batch: {send_batch_max_size: 8192}
@@ -46,10 +47,13 @@ data:
       otlphttp:
         endpoint: http://flotilla.flotilla.svc:9480/workspaces/default/api/v1/otlp
         auth: {authenticator: sigv4auth}
+        # After an outage, rules need the backlog whole and in order. memory_limiter bounds the queue.
+        sending_queue: {num_consumers: 1, queue_size: 100000}
+        retry_on_failure: {max_elapsed_time: 0}
     service:
       extensions: [sigv4auth]
       pipelines:
-        metrics: {receivers: [prometheus], processors: [attributes, batch], exporters: [otlphttp]}
+        metrics: {receivers: [prometheus], processors: [memory_limiter, attributes, batch], exporters: [otlphttp]}
 ---
 apiVersion: apps/v1
 kind: Deployment

@@ -207,6 +207,14 @@ class Chart(unittest.TestCase):
         selected = [name for (kind, name), item in objects.items() if kind == "Service" and wanted <= item["metadata"]["labels"].items()]
         self.assertEqual(selected, ["flotilla-headless"])
 
+    def test_the_collectors_deliver_a_backlog_whole_and_in_order_within_their_memory(self):
+        example = next(item for item in yaml.safe_load_all((EXAMPLES / "opentelemetry-collector.yaml").read_text()) if "data" in item)
+        for config_map in [render(EVERYTHING)["ConfigMap", "flotilla-collector"], example]:
+            config = yaml.safe_load(config_map["data"]["config.yml"])
+            exporter = config["exporters"]["otlphttp"]
+            self.assertEqual((exporter["sending_queue"]["num_consumers"], exporter["retry_on_failure"]["max_elapsed_time"]), (1, 0))
+            self.assertEqual(config["service"]["pipelines"]["metrics"]["processors"][0], "memory_limiter")
+
     def test_the_collector_scrapes_what_the_agent_does_and_may_only_write(self):
         """No collector runs in these tests. Its receiver takes a Prometheus configuration, which promtool checks."""
         objects = render(EVERYTHING)

@@ -19,6 +19,9 @@ exporters:
   otlphttp:
     endpoint: {{ include "flotilla.url" . }}/workspaces/${env:WORKSPACE_ID}/api/v1/otlp
     auth: {authenticator: sigv4auth}
+    {{- /* After an outage, rules need the backlog whole and in order. memory_limiter bounds the queue. */}}
+    sending_queue: {num_consumers: 1, queue_size: 100000}
+    retry_on_failure: {max_elapsed_time: 0}
     {{- if .Values.tls.https }}
     tls: {ca_file: /etc/flotilla/tls/ca.crt}
     {{- end }}
