@@ -7,6 +7,7 @@ mod files;
 mod head;
 mod mistakes;
 mod peers;
+mod queries;
 mod replicas;
 
 use crate::support::{DAY_MS, Shared, flotilla, now_ms};

@@ -10,16 +10,21 @@
 //! | `queries` | The queries of rules, dashboards and query logs |
 //! | `answer`, `samples` | Comparing two query results, and two sets of stored samples |
 //! | `pair` | The outcome of one metric or query |
+//! | `history` | A sample of the older samples |
 //! | `report` | The summary |
 
 mod answer;
+mod history;
 mod pair;
 mod queries;
 mod report;
 mod samples;
 mod side;
 mod state;
+#[cfg(test)]
+mod tests;
 
+use std::collections::BTreeSet;
 use std::io::{Write, stdout};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -28,10 +33,14 @@ use std::time::Duration;
 use clap::Args;
 use model::Clock;
 use model::clock::SystemClock;
+use model::time::format_time;
 use reqwest::Url;
 use tokio::runtime::Runtime;
 
-use crate::transfer::{self, Progress, TimeArgument, TransferError, TrustArgs, io_error, parse_server, parse_time_argument};
+use crate::transfer::{
+    self, Access, FirstAccessArgs, HISTORY_MS, Progress, SecondAccessArgs, TimeArgument, TransferError, TrustArgs, io_error, parse_server,
+    parse_time_argument, slices_back,
+};
 use pair::ServerPair;
 use report::{Outcome, Report};
 use side::Side;
@@ -48,6 +57,9 @@ pub(crate) struct CompareArgs {
     /// Time at which series, rules and dashboards are compared: RFC 3339, a date in UTC, Unix seconds, or a duration before now.
     #[arg(long, value_name = "TIME", default_value = "15s", value_parser = parse_time_argument)]
     time: TimeArgument,
+    /// Time from which samples are compared, in the same forms. Default: ten years before --time.
+    #[arg(long, value_name = "TIME", value_parser = parse_time_argument)]
+    start: Option<TimeArgument>,
     /// Also run the queries of these Grafana dashboards, over one hour.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     dashboards: Vec<PathBuf>,
@@ -59,6 +71,10 @@ pub(crate) struct CompareArgs {
     wait: i64,
     #[command(flatten)]
     trust: TrustArgs,
+    #[command(flatten, next_help_heading = "First server")]
+    first_access: FirstAccessArgs,
+    #[command(flatten, next_help_heading = "Second server")]
+    second_access: SecondAccessArgs,
 }
 
 /// Runs the comparison and prints its report.
@@ -72,25 +88,40 @@ pub(crate) fn run(args: &CompareArgs) -> ExitCode {
 }
 
 fn compare(args: &CompareArgs, runtime: &Runtime, progress: &Progress) -> Result<Report, TransferError> {
-    let time_ms = args.time.resolve(SystemClock::default().now_ms(), 0);
+    let now_ms = SystemClock::default().now_ms();
+    let time_ms = args.time.resolve(now_ms, 0);
+    let start_ms = args.start.map_or((time_ms - HISTORY_MS).max(0), |start| start.resolve(now_ms, 0));
+    if start_ms > time_ms {
+        return Err(TransferError::EmptyRange { start: format_time(start_ms), end: format_time(time_ms) });
+    }
     let of_dashboards = queries::of_dashboards(&args.dashboards, time_ms)?;
     let of_log = args.query_log.as_deref().map(queries::of_log).transpose()?.unwrap_or_default();
-    let connect = |url: &Url| Side::connect(url, &args.trust.trust(), runtime, progress);
-    let sides = [connect(&args.first)?, connect(&args.second)?];
+    let connect = |url: &Url, access: Access| Side::connect(url, &access, time_ms, runtime, progress);
+    let first = connect(&args.first, args.first_access.access(args.trust.trust()))?;
+    let sides = [first, connect(&args.second, args.second_access.access(args.trust.trust()))?];
     let mut report = Report::new(sides.each_ref().map(Side::name));
+    for side in sides.iter().filter(|side| !side.has_remote_read()) {
+        report.notes.push(format!("{} offers no remote read, so stale markers are not compared.", side.name()));
+    }
     progress.start(runtime);
 
     let rules = state::compare(&sides, Duration::from_millis(args.wait.unsigned_abs()), &mut report, progress)?;
     let of_rules = queries::of_rules(&rules, time_ms);
-    let pair = ServerPair::new(sides, &rules, time_ms)?;
-    report.separate_ms = pair.separate_ms();
-    let names = pair.metric_names(time_ms)?;
-    progress.restart(0, Some((names.len() + of_rules.len() + of_dashboards.len() + of_log.len()) as u64));
+    let pair = ServerPair::new(sides, &rules, start_ms..=time_ms)?;
+    report.separate_ms = pair.separation().from_ms;
+    let names = pair.metric_names()?.unwrap_or_else(|refusal| {
+        report.record(report::METRICS, "metrics", &Outcome::Unknown(refusal));
+        BTreeSet::new()
+    });
+    let slices = slices_back(&pair.history());
+    progress.restart(0, Some((names.len() + slices.len() + of_rules.len() + of_dashboards.len() + of_log.len()) as u64));
     progress.set_step("series".to_owned());
     for name in &names {
-        report.record(report::METRICS, name, &pair.compare_metric(name, time_ms)?);
+        report.record(report::METRICS, name, &pair.compare_metric(name)?);
         progress.add(1);
     }
+    progress.set_step("history".to_owned());
+    history::compare(&pair, &slices, &mut report, progress)?;
     for (section, queries) in [("rule queries", of_rules), ("dashboards", of_dashboards), ("query log", of_log)] {
         progress.set_step(section.to_owned());
         for query in &queries {

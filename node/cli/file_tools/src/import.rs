@@ -8,6 +8,7 @@ mod cold;
 mod conflicts;
 mod data_directory;
 mod discover;
+mod estimate;
 mod files;
 mod head;
 mod input;
@@ -33,11 +34,11 @@ use std::process::ExitCode;
 use clap::Args;
 use indicatif::HumanCount;
 use model::time::{format_duration, format_time};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use tokio::runtime::Runtime;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::transfer::{self, ConnectionArgs, Progress, Selection, SelectionArgs, TimeRange, TransferError, day_name, io_error};
+use crate::transfer::{self, ConnectionArgs, Progress, Reply, Selection, SelectionArgs, TimeRange, TransferError, day_name, io_error};
 pub use data_directory::DataDirectory;
 use labels::LabelArgs;
 use selected::Selected;
@@ -52,7 +53,7 @@ const ORDER_VERSION: u8 = 3;
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
     /// A directory with TSDB blocks or a write-ahead log, a file of OpenMetrics, Prometheus text or JSON lines (- for standard input), the URL of a server
-    /// with remote read, or the folder or bucket (s3://, gs://, az://) of a cold store.
+    /// with remote read or a query API, or the folder or bucket (s3://, gs://, az://) of a cold store.
     #[arg(value_name = "SOURCE", required = true)]
     sources: Vec<PathBuf>,
     #[command(flatten)]
@@ -61,7 +62,7 @@ pub(crate) struct ImportArgs {
     selection: SelectionArgs,
     #[command(flatten)]
     labels: LabelArgs,
-    /// Show what would be imported, and send no samples.
+    /// Show what would be imported, and send no samples. With --query-api, estimate how many samples would be queried.
     #[arg(long)]
     dry_run: bool,
     /// Report damaged lines, chunks and blocks and continue without them. By default the import stops at the first one.
@@ -103,14 +104,6 @@ pub(crate) struct ImportArgs {
 enum DirectoryPart {
     Blocks,
     Head,
-}
-
-/// A successful response of the API.
-#[derive(Debug, Deserialize)]
-struct Reply<T> {
-    data: T,
-    #[serde(default)]
-    warnings: Vec<String>,
 }
 
 /// What the workspace accepts.
@@ -180,7 +173,7 @@ enum Source {
     Blocks(blocks::Blocks),
     Head(head::HeadSamples),
     Files(spill::Runs),
-    Remote(remote::Remote),
+    Remote(Box<remote::Remote>),
     Cold(Box<cold::Cold>),
 }
 
@@ -194,6 +187,21 @@ impl Source {
             Self::Remote(remote) => remote.days(),
             Self::Cold(cold) => cold.days(),
         }
+    }
+
+    fn plan(&self, progress: &Progress) -> Result<SourcePlan, TransferError> {
+        let days = self.days();
+        let in_days = Some(days.values().copied().fold(0, u64::saturating_add));
+        let (kind, estimated_samples) = match self {
+            Self::Blocks(_) => ("blocks", in_days),
+            Self::Head(_) => ("write_ahead_log", in_days),
+            Self::Files(_) => ("files", in_days),
+            Self::Remote(remote) => ("server", remote.estimate(progress)?),
+            Self::Cold(_) => ("cold_store", None),
+        };
+        let [first_day, last_day] = [days.keys().next(), days.keys().next_back()].map(|day| day.copied().map(day_name));
+        let estimated_queried_samples = estimated_samples.filter(|_| matches!(self, Self::Remote(_))).map(remote::queried);
+        Ok(SourcePlan { kind, first_day, last_day, estimated_samples, estimated_queried_samples })
     }
 
     /// Whether different series can get equal labels within `range`, which is part of one day.
@@ -218,15 +226,41 @@ impl Source {
 /// Runs the import and prints its summary.
 pub(crate) fn run(args: &ImportArgs) -> ExitCode {
     transfer::run(|runtime, progress| {
-        let Some(summary) = import(args, runtime, progress)? else { return Ok(true) };
-        let text = if args.json { format!("{}\n", serde_json::json!(summary)) } else { summary.to_string() };
+        let outcome = import(args, runtime, progress)?;
+        let text = match (args.json, args.dry_run) {
+            (true, _) => format!("{}\n", serde_json::json!(outcome)),
+            (false, true) => String::new(),
+            (false, false) => outcome.summary.to_string(),
+        };
         stdout().write_all(text.as_bytes()).map_err(io_error(Path::new("standard output")))?;
-        Ok(if args.takeover { !summary.has_unexpected_loss() } else { summary.is_complete() })
+        Ok(args.dry_run || if args.takeover { !outcome.summary.has_unexpected_loss() } else { outcome.summary.is_complete() })
     })
 }
 
-/// Returns `None` after a dry run.
-fn import(args: &ImportArgs, runtime: &Runtime, progress: &Progress) -> Result<Option<Summary>, TransferError> {
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ImportOutcome {
+    /// After a dry run, it has only what is known to be left out.
+    #[serde(flatten)]
+    summary: Summary,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dry_run: Option<Vec<SourcePlan>>,
+}
+
+/// What a dry run has found in a source.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct SourcePlan {
+    kind: &'static str,
+    first_day: Option<String>,
+    last_day: Option<String>,
+    estimated_samples: Option<u64>,
+    /// What the source may bill.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    estimated_queried_samples: Option<u64>,
+}
+
+fn import(args: &ImportArgs, runtime: &Runtime, progress: &Progress) -> Result<ImportOutcome, TransferError> {
     let server = args.connection.server(progress)?;
     let status = runtime.block_on(server.get::<Reply<Status>>("import/status", &[]))?.data;
     let selection = args.selection.resolve(status.now_ms)?;
@@ -258,8 +292,10 @@ fn import(args: &ImportArgs, runtime: &Runtime, progress: &Progress) -> Result<O
         if matches!(sources[..], [Source::Files(_)]) {
             selected.warn_unused(&args.labels, progress);
         }
+        let plans = sources.iter().map(|source| source.plan(progress)).collect::<Result<_, _>>()?;
         progress.finish();
-        return Ok(None);
+        survey.summary.left_behind = survey.left_behind;
+        return Ok(ImportOutcome { summary: survey.summary, dry_run: Some(plans) });
     }
 
     let state = StateFile::new(args.state_dir.as_deref(), survey.fingerprint.digest());
@@ -292,9 +328,8 @@ fn import(args: &ImportArgs, runtime: &Runtime, progress: &Progress) -> Result<O
     if !is_resumed {
         selected.warn_unused(&args.labels, progress);
     }
-    let gaps = sources.iter().filter_map(|source| if let Source::Remote(remote) = source { remote.gaps() } else { None });
-    summary.left_behind = survey.left_behind.into_iter().chain(gaps).collect();
-    Ok(Some(summary))
+    summary.left_behind.splice(..0, survey.left_behind);
+    Ok(ImportOutcome { summary, dry_run: None })
 }
 
 /// Recognizes the kind of each source. All blocks become one source, and so do all files.
@@ -339,7 +374,7 @@ fn open_sources(args: &ImportArgs, tmp_dir: &Path, runtime: &Runtime, survey: &m
         survey.progress.warn(format_args!("a cold store does not record deletes, so series that were deleted may return"));
     }
     for url in urls {
-        sources.push(Source::Remote(remote::Remote::open(url, &args.remote, args.connection.retry_for(), runtime.handle(), survey)?));
+        sources.push(Source::Remote(Box::new(remote::Remote::open(url, args, runtime.handle(), survey)?)));
     }
     Ok(sources)
 }

@@ -31,7 +31,7 @@ enum Command {
     CheckRules(check_rules::CheckRulesArgs),
     /// Run unit tests of rules, as `promtool test rules` does.
     TestRules(test_rules::TestRulesArgs),
-    /// Import history from TSDB blocks, a write-ahead log, text files, a cold store or a server's remote read.
+    /// Import history from TSDB blocks, a write-ahead log, text files, a cold store or a running server.
     Import(Box<import::ImportArgs>),
     /// Export samples as TSDB blocks, OpenMetrics or JSON lines.
     Export(Box<export::ExportArgs>),

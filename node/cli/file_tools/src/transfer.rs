@@ -2,19 +2,28 @@
 //!
 //! They read and write files on the main thread, and wait there for requests that run on a runtime with one worker.
 
+mod access;
 mod client;
 mod connection;
+#[cfg(test)]
+pub(crate) mod mock;
 mod progress;
+mod read;
 mod selection;
 mod series;
+mod sigv4;
 
 pub use connection::{TrustArgs, credentials, with_scheme};
 
-pub(crate) use client::{RequestError, Server};
+pub(crate) use access::{Access, FirstAccessArgs, SecondAccessArgs, SourceAccessArgs};
+pub(crate) use client::{Reply, RequestError, Server};
 pub(crate) use connection::{ConnectionArgs, parse_server, parse_url};
 pub(crate) use progress::Progress;
-pub(crate) use selection::{DAY_MS, Selection, SelectionArgs, TimeArgument, TimeRange, day_name, day_of, parse_time_argument};
-pub(crate) use series::{FrameSeries, Merge, Series};
+pub(crate) use read::{DoubtReason, Found, MetricPieces, Piece, Protocol, Reader, escaped};
+pub(crate) use selection::{
+    DAY_MS, HISTORY_MS, Selection, SelectionArgs, TimeArgument, TimeRange, day_name, day_of, parse_time_argument, slices_back,
+};
+pub(crate) use series::{FrameSeries, Merge, Series, labels_of};
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -45,6 +54,20 @@ pub(crate) enum TransferError {
     Tls(#[from] base::client::ClientError),
     #[error("the credentials contain a character that an HTTP header cannot hold")]
     Credentials,
+    #[error(
+        "there are no AWS keys in the environment or in ~/.aws/credentials; for a role or single sign-on, run \
+         eval \"$(aws configure export-credentials --format env)\" first"
+    )]
+    NoAwsKeys,
+    #[error("{url}: {source}; the server seems to have no remote read, so check the URL, or read its samples with --query-api")]
+    NoRemoteRead { url: String, source: RequestError },
+    #[error(
+        "{url}: {source}; the server refuses even the instant {} of {selector:.500}, so raise its limit, or leave that out with --match",
+        model::time::format_time(*time_ms)
+    )]
+    Indivisible { url: String, selector: String, time_ms: i64, source: Box<RequestError> },
+    #[error("the server's metric names do not fit into a selector: {0}")]
+    Pattern(#[from] model::regex::RegexError),
     #[error("{url}: {source}")]
     Request { url: String, source: RequestError },
     #[error("the source is not a valid URL: {0}")]
@@ -71,6 +94,8 @@ pub(crate) enum TransferError {
     SeveralDirectories { first: PathBuf, second: PathBuf },
     #[error("{}: the file is neither text nor text compressed with gzip; unpack it, convert it to UTF-8, or name the directory of a block", path.display())]
     NotText { path: PathBuf },
+    #[error("{}: the file has no samples; check the command that wrote it", path.display())]
+    EmptyFile { path: PathBuf },
     #[error("{}: the file is cut off: its gzip stream ends after line {line}", path.display())]
     GzipCut { path: PathBuf, line: u64 },
     #[error("{}: {source}", path.display())]

@@ -95,14 +95,16 @@ fn prometheus_equals_itself_and_a_second_one_with_public_rules_dashboards_and_it
         real_prometheus(dir, port + index, &[])
     };
     let servers = [start(0), start(1)];
-    eventually("both have scraped", || (0..2).all(|index| value(port + index, "count_over_time(r[1h])%3E5").is_string()).then_some(()));
+    eventually("both have scraped", || (0..2).all(|index| value(port + index, "count_over_time(r[1h])%3E9").is_string()).then_some(()));
+    // The requests of a comparison add series to the scraped server, which then have too few samples.
+    let time = format!("--time={}", now_ms() / 1000 - 2);
     let log = dirs[0].path().join("log").display().to_string();
     let dashboards =
         files(&public.join("dashboards")).into_iter().map(|path| path.display().to_string()).filter(|path| path.ends_with(".json"));
     let dashboards: Vec<String> = dashboards.collect();
     assert!(!dashboards.is_empty());
     for second in &servers {
-        let (code, report) = compare(&[&servers[0].url, &second.url, "--time=2s", "--query-log", &log]);
+        let (code, report) = compare(&[&servers[0].url, &second.url, &time, "--query-log", &log]);
         assert!(code == 0 && report.contains("query log"), "{report}");
     }
     let arguments =

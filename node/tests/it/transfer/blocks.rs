@@ -43,7 +43,12 @@ fn data_directory_with_overlap_expired_blocks_and_a_wal(tool: &Tool) {
     fs::write(data.join("wal/00000000"), [1, 0]).unwrap();
 
     let warnings = ["in 1 of its blocks, samples from before", "retention of 150d"];
-    assert_eq!(tool.import(&["data", "--dry-run"]).expect(0, &warnings).stdout, "");
+    assert_eq!(tool.run("import", &["data", "--dry-run"]).expect(0, &warnings).stdout, "");
+    let plan = tool.import(&["data", "--dry-run"]).expect(0, &warnings).summary();
+    assert!(
+        plan["stored"] == 0 && plan["dryRun"][0]["kind"] == "blocks" && plan["dryRun"][0]["estimatedSamples"].as_u64() > Some(0),
+        "{plan}"
+    );
     let second_day = model::time::format_time(midnight(4));
     let one_day = tool.import(&["data", "--match=b", "--start", &second_day[..10], "--end", &second_day[..10]]);
     assert_eq!(one_day.expect(0, &[]).counts(), [24, 0, 0]);

@@ -29,6 +29,7 @@ async fn cuts_and_other_formats_are_named() {
     let shared = Shared::node().await;
     let tool = Tool::of(&shared);
     cut_files_store_no_wrong_sample(&tool);
+    files_without_samples_are_no_success(&tool);
     a_whole_last_line_needs_no_line_break(&tool);
     files_of_other_formats_are_refused(&tool);
     routes_name_other_formats(&shared.workspace_url()).await;
@@ -83,6 +84,15 @@ fn cut_files_store_no_wrong_sample(tool: &Tool) {
         let run = import(tool, whole, &[]).expect(0, &[]);
         assert!(run.counts() == [0, 2, 0] && !run.stderr.contains("warning"), "{run:#?}");
     }
+}
+
+fn files_without_samples_are_no_success(tool: &Tool) {
+    for content in [&b""[..], b"\xef\xbb\xbf \r\n", b"# TYPE a gauge\n# EOF\n", &gzip(b"")] {
+        import(tool, content, &[]).expect(1, &["input: the file has no samples"]);
+    }
+    import(tool, "", &["--dry-run"]).expect(1, &["input: the file has no samples"]);
+    import(tool, "", &["--skip-damaged"]).expect(3, &["input: the file has no samples"]);
+    tool.import(&["-"]).expect(1, &["has no samples"]);
 }
 
 fn a_whole_last_line_needs_no_line_break(tool: &Tool) {

@@ -56,7 +56,7 @@ impl Peer {
 }
 
 /// OpenMetrics over five hours around a midnight.
-fn open_metrics() -> String {
+pub(super) fn open_metrics() -> String {
     let special = ["-0", "NaN", "+Inf", "-Inf", "5e-324", "0.1", "1.7976931348623157e308"];
     let mut text = String::new();
     for (number, series) in ["a_total{job=\"x\"}", "b{Upper=\"\\\"ü\\n\"}", "{\"c.d\",\"e f\"=\"g\"}", "special"].into_iter().enumerate() {

@@ -7,6 +7,8 @@ use model::{FloatHistogram, Labels, Timestamp};
 use promql::{SampleValue, Value};
 use serde::Deserialize;
 
+use crate::transfer::labels_of;
+
 /// The servers add up series in different orders, which changes the last digits.
 const RELATIVE_ERROR_MAX: f64 = 1e-9;
 
@@ -45,10 +47,6 @@ pub(super) struct ApiSeries {
 /// A time in seconds, and a value.
 #[derive(Deserialize)]
 pub(super) struct ApiPoint(f64, serde_json::Value);
-
-pub(super) fn labels_of(labels: &BTreeMap<String, String>) -> Labels {
-    Labels::from_pairs(labels.keys().map(String::as_str).zip(labels.values().map(String::as_str)))
-}
 
 fn numbers_of(value: &serde_json::Value) -> Numbers {
     match value {

@@ -14,13 +14,15 @@ use tokio::time::Instant;
 use super::answer::Answer;
 use super::queries::Query;
 use super::report::Outcome;
-use super::samples::{SCRAPE_DURATION, Separation, StoredSeries, decode};
+use super::samples::{ALERTS, SCRAPE_DURATION, Separation, StoredSeries, decode};
 use super::side::{Refusal, Side};
 use super::state::ListedRule;
-use crate::transfer::{DAY_MS, TimeRange, TransferError};
+use crate::transfer::{DAY_MS, Piece, TimeRange, TransferError};
 
 /// The samples of each metric are compared over this time.
 const WINDOW_MS: i64 = 600_000;
+/// The same for a metric with too few samples in that time.
+const LONG_WINDOW_MS: i64 = 3_600_000;
 /// A scrape or an evaluation that was under way when the second server began can have a time this much earlier.
 const IN_FLIGHT_MS: i64 = 60_000;
 /// The samples from which one answer is computed again.
@@ -29,31 +31,55 @@ const SAMPLES_MAX: u64 = 20_000_000;
 pub(super) struct ServerPair<'a> {
     sides: [Side<'a>; 2],
     separation: Separation,
+    range: TimeRange,
     /// The settings of the first server, without times.
     params: QueryParams,
 }
 
 impl<'a> ServerPair<'a> {
-    pub(super) fn new(sides: [Side<'a>; 2], rules: &[ListedRule], time_ms: Timestamp) -> Result<Self, TransferError> {
-        let derived = rules.iter().map(|rule| rule.name.as_str()).chain(["ALERTS", "ALERTS_FOR_STATE"]).map(str::to_owned).collect();
-        let from_ms = first_separate_scrape(&sides, time_ms)?.map(|ms| ms - IN_FLIGHT_MS);
-        Ok(Self { params: settings_of(&sides[0]), sides, separation: Separation { from_ms, derived } })
+    /// `range` is the time that is compared.
+    pub(super) fn new(sides: [Side<'a>; 2], rules: &[ListedRule], range: TimeRange) -> Result<Self, TransferError> {
+        let derived = rules.iter().map(|rule| rule.name.as_str()).chain([ALERTS, "ALERTS_FOR_STATE"]).map(str::to_owned).collect();
+        let from_ms = first_separate_scrape(&sides, *range.end())?.map(|ms| ms - IN_FLIGHT_MS);
+        let ignores_stale_markers = !sides.iter().all(Side::has_remote_read);
+        Ok(Self { params: settings_of(&sides[0]), sides, range, separation: Separation { from_ms, derived, ignores_stale_markers } })
     }
 
-    pub(super) fn separate_ms(&self) -> Option<Timestamp> {
-        self.separation.from_ms
+    pub(super) fn sides(&self) -> &[Side<'a>; 2] {
+        &self.sides
     }
 
-    pub(super) fn metric_names(&self, time_ms: Timestamp) -> Result<BTreeSet<String>, TransferError> {
-        let range = time_ms - WINDOW_MS..=time_ms;
-        Ok(self.sides[0].metric_names(&range)?.into_iter().chain(self.sides[1].metric_names(&range)?).collect())
+    pub(super) fn separation(&self) -> &Separation {
+        &self.separation
     }
 
-    pub(super) fn compare_metric(&self, name: &str, time_ms: Timestamp) -> Result<Outcome, TransferError> {
-        match self.read(&[Read { matchers: vec![Matcher::equal(METRIC_NAME, name)], range: time_ms - WINDOW_MS..=time_ms }])? {
-            Ok(stored) => self.separation.compare(&stored),
-            Err(refusal) => Ok(Outcome::Unknown(refusal)),
-        }
+    /// Returns the time before that of [`ServerPair::compare_metric`].
+    pub(super) fn history(&self) -> TimeRange {
+        *self.range.start()..=self.range.end() - WINDOW_MS - 1
+    }
+
+    fn last(&self, length_ms: i64) -> TimeRange {
+        (self.range.end() - length_ms).max(*self.range.start())..=*self.range.end()
+    }
+
+    pub(super) fn metric_names(&self) -> Result<Result<BTreeSet<String>, Refusal>, TransferError> {
+        let [first, second] = [self.sides[0].metric_names(&self.last(WINDOW_MS))?, self.sides[1].metric_names(&self.last(WINDOW_MS))?];
+        Ok(first.and_then(|first| Ok(&first | &second?)))
+    }
+
+    pub(super) fn compare_metric(&self, name: &str) -> Result<Outcome, TransferError> {
+        let read = |length_ms| self.read(&[Piece::new(vec![Matcher::equal(METRIC_NAME, name)], self.last(length_ms))]);
+        let outcome = match read(WINDOW_MS)? {
+            Ok(stored) => self.separation.compare(&stored)?,
+            Err(refusal) => return Ok(Outcome::Unknown(refusal)),
+        };
+        Ok(match outcome {
+            Outcome::Same if name == SCRAPE_DURATION && self.separation.from_ms.is_some() => {
+                Outcome::Unknown("the servers have not made their own scrapes by --time; compare again later".to_owned())
+            }
+            Outcome::Unknown(_) => read(LONG_WINDOW_MS)?.map_or(Ok(outcome), |stored| self.separation.compare(&stored))?,
+            other => other,
+        })
     }
 
     /// Adds the time that each server takes to `times`.
@@ -75,7 +101,7 @@ impl<'a> ServerPair<'a> {
         let params = QueryParams { start_ms: query.start_ms, end_ms: query.end_ms, step_ms: query.step_ms, ..self.params };
         let plan = promql::parse_with(&query.text, Options::ALL).ok().and_then(|expr| Plan::new(&expr, params).ok());
         let Some(plan) = plan else { return Ok(Outcome::Different(difference)) };
-        let read = |select: &promql::Select| Read { matchers: select.matchers.clone(), range: select.start_ms..=select.end_ms };
+        let read = |select: &promql::Select| Piece::new(select.matchers.clone(), select.start_ms..=select.end_ms);
         let stored = match self.read(&plan.fragments().iter().map(read).collect::<Vec<_>>())? {
             Ok(stored) => stored,
             Err(refusal) if self.separation.from_ms.is_some_and(|from_ms| from_ms <= query.end_ms) => {
@@ -88,6 +114,10 @@ impl<'a> ServerPair<'a> {
         match self.separation.compare(&stored)? {
             Outcome::ScrapeTimes => {}
             Outcome::Different(cause) => return Ok(Outcome::Different(format!("{difference}, because of {cause}"))),
+            Outcome::Unknown(cause) => return Ok(Outcome::Unknown(format!("{difference}, and {cause}"))),
+            _ if self.separation.ignores_stale_markers => {
+                return Ok(Outcome::Different(format!("{difference}, although the samples are identical apart from any stale markers")));
+            }
             _ => return Ok(Outcome::Different(format!("{difference}, although the samples are identical"))),
         }
         for (side, name) in ["first", "second"].into_iter().enumerate() {
@@ -97,28 +127,26 @@ impl<'a> ServerPair<'a> {
                 )));
             };
             if let Some(wrong) = answers[side].difference(&expected, has_ties) {
+                if !self.sides[side].has_remote_read() {
+                    return Ok(Outcome::Unknown(format!("{difference}, and the {name} server does not show its stale markers")));
+                }
                 return Ok(Outcome::Different(format!("the {name} server's answer against that of Flotilla on the same samples: {wrong}")));
             }
         }
         Ok(Outcome::ScrapeTimes)
     }
 
-    fn read(&self, reads: &[Read]) -> Result<Result<[StoredSeries; 2], Refusal>, TransferError> {
+    pub(super) fn read(&self, pieces: &[Piece]) -> Result<Result<[StoredSeries; 2], Refusal>, TransferError> {
         let mut stored = [StoredSeries::new(), StoredSeries::new()];
         for (side, found) in self.sides.iter().zip(&mut stored) {
-            for Read { matchers, range } in reads {
-                if let Err(refusal) = side.read(matchers, range, found)? {
+            for piece in pieces {
+                if let Err(refusal) = side.read(piece, found)? {
                     return Ok(Err(refusal));
                 }
             }
         }
         Ok(Ok(stored))
     }
-}
-
-struct Read {
-    matchers: Vec<Matcher>,
-    range: TimeRange,
 }
 
 /// Returns the answer that follows from `stored`, unless there are too many samples.
@@ -157,7 +185,7 @@ fn settings_of(side: &Side<'_>) -> QueryParams {
 }
 
 /// Finds, to a second, when the servers began to measure different durations of their scrapes. It also looks a little after `time_ms`.
-fn first_separate_scrape(sides: &[Side<'_>; 2], time_ms: Timestamp) -> Result<Option<Timestamp>, TransferError> {
+pub(super) fn first_separate_scrape(sides: &[Side<'_>; 2], time_ms: Timestamp) -> Result<Option<Timestamp>, TransferError> {
     let are_separate = |at_ms| {
         let query = Query::instant(String::new(), format!("sum(last_over_time({SCRAPE_DURATION}[5m]))"), at_ms);
         let [Ok(first), Ok(second)] = [sides[0].query(&query)?, sides[1].query(&query)?] else { return Ok(false) };

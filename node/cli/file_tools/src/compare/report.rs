@@ -46,11 +46,13 @@ pub(super) struct Report {
     sections: Vec<SectionReport>,
     /// The time from which each server has made its own scrapes.
     pub(super) separate_ms: Option<Timestamp>,
+    /// What a server does not offer.
+    pub(super) notes: Vec<String>,
 }
 
 impl Report {
     pub(super) fn new(servers: [String; 2]) -> Self {
-        Self { servers, sections: Vec::new(), separate_ms: None }
+        Self { servers, sections: Vec::new(), separate_ms: None, notes: Vec::new() }
     }
 
     fn section(&mut self, name: &'static str) -> &mut SectionReport {
@@ -103,6 +105,7 @@ impl fmt::Display for Report {
             }
         }
         writeln!(f, "first:  {}\nsecond: {}", self.servers[0], self.servers[1])?;
+        self.notes.iter().try_for_each(|note| writeln!(f, "{note}"))?;
         match self.separate_ms {
             Some(ms) => writeln!(f, "The servers scrape separately. Samples before {} must be identical.", format_time(ms))?,
             None => writeln!(f, "The servers show no separate scrapes, so all samples must be identical.")?,

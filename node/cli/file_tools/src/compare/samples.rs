@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use exchange::chunk::{Chunk, Samples};
 use model::sample::is_stale;
 use model::time::format_time;
-use model::{Labels, Timestamp};
+use model::{Labels, LabelsBuilder, Timestamp};
 
 use super::report::Outcome;
 use crate::transfer::{Series, TransferError};
@@ -15,7 +15,7 @@ const SCRAPES_BETWEEN_MAX: usize = 2;
 /// The samples that a series needs before its values are compared, or before the result of a rule counts as missing.
 const TELLING_SAMPLES_MIN: usize = 5;
 /// A server that begins to scrape has a gap until it has discovered its targets. It must end this soon after [`Separation::from_ms`].
-const TAKEOVER_MS: i64 = 120_000;
+pub(super) const TAKEOVER_MS: i64 = 120_000;
 /// A scrape itself changes some counts, such as those of connections and of requests in flight, by up to this much.
 const OBSERVED_COUNT_MAX: f64 = 3.0;
 /// Words in the names of such counts. Only they may differ while they are constant on both servers.
@@ -24,6 +24,8 @@ const OBSERVED_WORDS: [&str; 12] =
 const SETTING_SUFFIXES: [&str; 4] = ["_enabled", "_limit", "_max", "_up"];
 /// It measures the server as much as the target.
 pub(super) const SCRAPE_DURATION: &str = "scrape_duration_seconds";
+pub(super) const ALERTS: &str = "ALERTS";
+pub(super) const ALERT_STATE: &str = "alertstate";
 const SIDES: [&str; 2] = ["first", "second"];
 
 pub(super) type StoredSeries = BTreeMap<Labels, Vec<Chunk>>;
@@ -35,6 +37,8 @@ pub(super) struct Separation {
     pub(super) from_ms: Option<Timestamp>,
     /// The metrics that rules write. A small change of their inputs can make their series come and go.
     pub(super) derived: BTreeSet<String>,
+    /// Whether a server does not show them.
+    pub(super) ignores_stale_markers: bool,
 }
 
 /// A histogram has its count as its value.
@@ -76,39 +80,80 @@ impl Separation {
         let mut outcome = Outcome::Empty;
         for labels in both.iter().flat_map(BTreeMap::keys).collect::<BTreeSet<_>>() {
             let read = |all: &StoredSeries| decode(labels, all.get(labels).map_or(&[], Vec::as_slice)).map(|samples| timeline(&samples));
-            let timelines = [read(&both[0])?, read(&both[1])?];
+            let mut timelines = [read(&both[0])?, read(&both[1])?];
+            if self.ignores_stale_markers {
+                timelines.iter_mut().for_each(remove_stale_markers);
+            }
             if timelines[0] == timelines[1] {
                 outcome = if outcome == Outcome::Empty { Outcome::Same } else { outcome };
-            } else if let Some(difference) = self.real_difference(labels.metric_name(), timelines) {
-                return Ok(Outcome::Different(format!("{labels}: {difference}")));
-            } else {
-                outcome = Outcome::ScrapeTimes;
+                continue;
+            }
+            match self.explain(labels.metric_name(), timelines, is_alert_of_both(labels, both)) {
+                Outcome::Different(how) => return Ok(Outcome::Different(format!("{labels}: {how}"))),
+                _ if matches!(outcome, Outcome::Unknown(_)) => {}
+                Outcome::Unknown(why) => outcome = Outcome::Unknown(format!("{labels} {why}")),
+                other => outcome = other,
             }
         }
         Ok(outcome)
     }
 
-    fn real_difference(&self, name: &str, mut shared: [Timeline; 2]) -> Option<String> {
-        let mut separate = shared.each_mut().map(|timeline| timeline.split_off(&self.from_ms.unwrap_or(Timestamp::MAX)));
+    /// Returns the outcome for a series whose samples differ. With `may_be_absent`, the result of a rule may be on one server only.
+    fn explain(&self, name: &str, mut shared: [Timeline; 2], may_be_absent: bool) -> Outcome {
+        let is_derived = self.derived.contains(name);
+        // Servers that get their samples from the same senders still evaluate their rules at their own times.
+        let has_own = |side: usize| shared[side].keys().any(|time_ms| !shared[1 - side].contains_key(time_ms));
+        let from_ms = self.from_ms.or((is_derived && has_own(1)).then_some(Timestamp::MIN)).unwrap_or(Timestamp::MAX);
+        let mut separate = shared.each_mut().map(|timeline| timeline.split_off(&from_ms));
         let differing = shared.iter().flat_map(Timeline::keys).filter(|time_ms| shared[0].get(time_ms) != shared[1].get(time_ms)).min();
         if let Some(time_ms) = differing {
             let [first, second] =
                 shared.each_ref().map(|timeline| timeline.get(time_ms).map_or("missing".to_owned(), |one| one.value.to_string()));
-            return Some(format!("the sample at {} is {first} against {second}", format_time(*time_ms)));
+            return Outcome::Different(format!("the sample at {} is {first} against {second}", format_time(*time_ms)));
         }
-        separate.iter_mut().for_each(|timeline| timeline.retain(|_, sample| !is_stale(sample.value)));
-        let is_derived = self.derived.contains(name);
+        separate.iter_mut().for_each(remove_stale_markers);
+        let takeover_ms = from_ms.saturating_add(TAKEOVER_MS);
         let hole = (0..2).find_map(|side| {
             let own = &separate[side];
             let other = &separate[1 - side];
             let start_ms = match is_derived {
-                true => own.keys().next().copied().filter(|_| other.is_empty() && own.len() >= TELLING_SAMPLES_MIN),
-                false => first_hole(own, other, self.from_ms?.saturating_add(TAKEOVER_MS)),
+                true => own.keys().next().copied().filter(|_| other.is_empty() && own.len() >= TELLING_SAMPLES_MIN && !may_be_absent),
+                false => first_hole(own, other, takeover_ms),
             };
             Some(format!("the {} server lacks the samples from {} on", SIDES[1 - side], format_time(start_ms?)))
         });
-        hole.or_else(|| distant_values(name, &separate)).or_else(|| distant_values(name, &last_of_flags(&separate)?))
+        let is_young = separate.iter().any(|timeline| timeline.range(..takeover_ms).next().is_some());
+        // The last imported samples would make any values look alike.
+        let imported = separate[0].range(..takeover_ms).filter(|(time_ms, sample)| separate[1].get(time_ms) == Some(sample));
+        for time_ms in imported.map(|(time_ms, _)| *time_ms).collect::<Vec<_>>() {
+            separate.iter_mut().for_each(|timeline| drop(timeline.remove(&time_ms)));
+        }
+        let distance = distant_values(name, &separate).or_else(|| distant_values(name, &last_of_flags(&separate)?));
+        let finite = |timeline: &Timeline| timeline.values().filter(|sample| sample.value.is_finite()).count();
+        let scrapes = finite(&separate[0]).min(finite(&separate[1]));
+        let too_few = format!("has only {scrapes} of the {TELLING_SAMPLES_MIN} separate scrapes that a comparison needs");
+        match (hole, distance) {
+            (Some(how), _) => Outcome::Different(how),
+            (None, Some(how)) if scrapes >= TELLING_SAMPLES_MIN => Outcome::Different(how),
+            (None, Some(how)) => Outcome::Unknown(format!("{too_few}, and {how}")),
+            (None, None) if name == SCRAPE_DURATION && is_young && scrapes < TELLING_SAMPLES_MIN => Outcome::Unknown(too_few),
+            (None, None) => Outcome::ScrapeTimes,
+        }
     }
+}
+
+fn remove_stale_markers(timeline: &mut Timeline) {
+    timeline.retain(|_, sample| !is_stale(sample.value));
+}
+
+/// Whether both servers have this alert, in any state. A trial waits for the `for` of a pending alert again, so it fires later.
+fn is_alert_of_both(labels: &Labels, both: &[StoredSeries; 2]) -> bool {
+    let has = |all: &StoredSeries, state: &str| {
+        let mut builder = LabelsBuilder::from_labels(labels);
+        builder.set(ALERT_STATE, state);
+        all.contains_key(&builder.build())
+    };
+    labels.metric_name() == ALERTS && both.iter().all(|all| has(all, "pending") || has(all, "firing"))
 }
 
 /// Returns the first of too many samples of `own` between which `other` has none, unless `other` resumes before `takeover_ms`.
@@ -129,7 +174,7 @@ fn last_of_flags(both: &[Timeline; 2]) -> Option<[Timeline; 2]> {
 fn distant_values(name: &str, both: &[Timeline; 2]) -> Option<String> {
     let span = |timeline: &Timeline| {
         let values = || timeline.values().map(|sample| sample.value).filter(|value| value.is_finite());
-        (values().count() >= TELLING_SAMPLES_MIN).then(|| values().fold(f64::MAX, f64::min)..=values().fold(f64::MIN, f64::max))
+        values().next().map(|_| values().fold(f64::MAX, f64::min)..=values().fold(f64::MIN, f64::max))
     };
     let [first, second] = [span(&both[0])?, span(&both[1])?];
     let gap = (second.start() - first.end()).max(first.start() - second.end());
@@ -148,71 +193,4 @@ fn distant_values(name: &str, both: &[Timeline; 2]) -> Option<String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use model::Sample;
-
-    const INTERVAL_MS: i64 = 15_000;
-
-    /// A counter that is scraped 40 times. The first 20 scrapes are those of the other server.
-    fn scraped(offset_ms: i64) -> Vec<Sample> {
-        let times = (0..40).map(|scrape| scrape * INTERVAL_MS + if scrape < 20 { 0 } else { offset_ms });
-        times.map(|timestamp_ms| Sample { timestamp_ms, value: timestamp_ms as f64 }).collect()
-    }
-
-    fn outcome(name: &str, second: Vec<Sample>) -> Outcome {
-        let stored =
-            |floats| StoredSeries::from([(Labels::from_pairs([("__name__", name)]), Samples { floats, histograms: Vec::new() }.encode())]);
-        let separation = Separation { from_ms: Some(20 * INTERVAL_MS - 1000), derived: ["rule".to_owned()].into() };
-        separation.compare(&[stored(scraped(0)), stored(second)]).unwrap()
-    }
-
-    #[test]
-    fn a_count_that_the_scrape_itself_changes_may_differ_a_little() {
-        let differs = |name: &str, values: [f64; 2]| {
-            let constant = |value| (0..9).map(|time_ms| (time_ms, ComparedSample { value, histogram: Vec::new() })).collect();
-            distant_values(name, &values.map(constant)).is_some()
-        };
-        assert!(!differs("in_flight", [1.0, 0.0]) && !differs("ALERTS_FOR_STATE", [100.0, 159.0]));
-        assert!(differs("requests_enabled", [1.0, 0.0]) && differs("threads_max", [2.0, 5.0]));
-        for (name, values) in [("flag", [1.0, 0.0]), ("replicas", [3.0, 6.0]), ("up", [1.0, 0.0]), ("fds", [1.0, 5.0]), ("fds", [1.0, 0.9])]
-        {
-            assert!(differs(name, values), "{name}");
-        }
-    }
-
-    #[test]
-    fn a_flag_differs_once_its_last_ten_values_do() {
-        let separation = Separation { from_ms: Some(0), ..Separation::default() };
-        let flag = |zeros: i64| {
-            (0..40).map(|scrape| (scrape, ComparedSample { value: f64::from(scrape < 40 - zeros), histogram: Vec::new() })).collect()
-        };
-        for zeros in 0..=40 {
-            assert_eq!(separation.real_difference("pg_up", [flag(0), flag(zeros)]).is_some(), zeros >= 10, "{zeros}");
-            assert_eq!(separation.real_difference("pg_up", [flag(zeros), flag(zeros + 1)]), None, "{zeros}");
-        }
-    }
-
-    #[test]
-    fn every_offset_is_a_difference_of_scrape_times_and_every_planted_fault_a_real_one() {
-        assert_eq!(outcome("m", scraped(0)), Outcome::Same);
-        assert_eq!(outcome("m", [&scraped(1)[..20], &scraped(1)[26..]].concat()), Outcome::ScrapeTimes, "a slow start");
-        let faults: [fn(&mut Vec<Sample>); 6] = [
-            |samples| samples[7].value += 1.0,
-            |samples| samples.retain(|sample| sample.timestamp_ms != 7 * INTERVAL_MS),
-            |samples| drop(samples.drain(28..31)),
-            |samples| samples.truncate(36),
-            |samples| samples.truncate(20),
-            |samples| samples[20..].iter_mut().for_each(|sample| sample.value *= 10.0),
-        ];
-        for offset_ms in (1..2 * INTERVAL_MS).step_by(499) {
-            assert_eq!(outcome("m", scraped(offset_ms)), Outcome::ScrapeTimes, "{offset_ms}");
-            for (number, plant) in faults.iter().enumerate().filter(|_| offset_ms < INTERVAL_MS) {
-                let mut samples = scraped(offset_ms);
-                plant(&mut samples);
-                assert!(matches!(outcome("m", samples.clone()), Outcome::Different(_)), "{offset_ms} {number}");
-                assert_eq!(outcome("rule", samples) == Outcome::ScrapeTimes, matches!(number, 2 | 3), "{offset_ms} {number}");
-            }
-        }
-    }
-}
+mod tests;

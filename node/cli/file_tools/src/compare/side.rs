@@ -3,33 +3,31 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
-use base::client::{Credentials, Trust};
+use model::labels::METRIC_NAME;
 use model::{Labels, MatchOp, Matcher, Timestamp};
 use reqwest::Url;
-use reqwest::header::HeaderMap;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Runtime;
 
 use super::answer::{Answer, ApiResult};
 use super::queries::Query;
 use super::samples::StoredSeries;
-use crate::transfer::{Progress, RequestError, Series, Server, TimeRange, TransferError};
+use crate::transfer::{
+    Access, Found, Piece, Progress, Protocol, Reader, Reply, RequestError, Server, TimeRange, TransferError, escaped, labels_of,
+};
 
 const RETRY_FOR: Duration = Duration::from_secs(30);
 /// The size of the chunks that are read for one check.
 const CHUNK_BYTES_MAX: usize = 128 << 20;
-
-#[derive(Deserialize)]
-struct Reply<T> {
-    data: T,
-}
+/// The series from which one is chosen.
+const LISTED_SERIES_MAX: usize = 100;
 
 /// Why a server has not answered, although it can be reached.
 pub(super) type Refusal = String;
 
 pub(super) struct Side<'a> {
     server: Server,
+    reader: Reader,
     runtime: &'a Runtime,
 }
 
@@ -47,10 +45,26 @@ fn refusable<T>(result: Result<T, TransferError>) -> Result<Result<T, Refusal>, 
 }
 
 impl<'a> Side<'a> {
-    pub(super) fn connect(url: &Url, trust: &Trust, runtime: &'a Runtime, progress: &Progress) -> Result<Self, TransferError> {
+    /// Samples are read by remote read if the server offers it, because that shows more than the query API.
+    pub(super) fn connect(
+        url: &Url,
+        access: &Access,
+        time_ms: Timestamp,
+        runtime: &'a Runtime,
+        progress: &Progress,
+    ) -> Result<Self, TransferError> {
         let mut base = url.clone();
         base.set_path(&format!("{}/api/v1/", url.path().trim_end_matches('/')));
-        Ok(Self { server: Server::new(base, trust, &Credentials::None, HeaderMap::new(), RETRY_FOR, progress)?, runtime })
+        let server = access.server(base, RETRY_FOR, progress)?;
+        let reader = match refusable(Reader::by_remote_read(&server, runtime.handle(), time_ms, 1))? {
+            Ok(reader) => reader,
+            Err(_) => Reader::by_queries(&server, runtime.handle(), time_ms, 1)?,
+        };
+        Ok(Self { server, reader, runtime })
+    }
+
+    pub(super) fn has_remote_read(&self) -> bool {
+        self.reader.protocol() != Protocol::Query
     }
 
     pub(super) fn name(&self) -> String {
@@ -65,8 +79,29 @@ impl<'a> Side<'a> {
         Ok(self.runtime.block_on(self.server.get::<Reply<T>>(path, query))?.data)
     }
 
-    pub(super) fn metric_names(&self, range: &TimeRange) -> Result<Vec<String>, TransferError> {
-        self.get("label/__name__/values", &[("start", seconds(*range.start())), ("end", seconds(*range.end()))])
+    /// Returns `None` if the server does not have the endpoint.
+    pub(super) fn get_optional<T: DeserializeOwned>(&self, path: &str, query: &[(&str, String)]) -> Result<Option<T>, TransferError> {
+        match self.get(path, query) {
+            Err(TransferError::Request { source, .. }) if source.is_no_route() => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    pub(super) fn metric_names(&self, range: &TimeRange) -> Result<Result<BTreeSet<String>, Refusal>, TransferError> {
+        let times = [("start", seconds(*range.start())), ("end", seconds(*range.end()))];
+        refusable(self.get::<Option<_>>("label/__name__/values", &times).map(Option::unwrap_or_default))
+    }
+
+    /// Returns a few series of a metric, or all if the server ignores the limit.
+    pub(super) fn some_series(&self, metric: &str, range: &TimeRange) -> Result<Result<BTreeSet<Labels>, Refusal>, TransferError> {
+        let listed = self.series(&Piece::new(vec![Matcher::equal(METRIC_NAME, metric)], range.clone()), Some(LISTED_SERIES_MAX));
+        refusable(listed.map(|listed| listed.iter().map(labels_of).collect()))
+    }
+
+    fn series(&self, piece: &Piece, limit: Option<usize>) -> Result<Vec<BTreeMap<String, String>>, TransferError> {
+        let mut form = vec![("match[]", piece.selector()), ("start", seconds(*piece.range.start())), ("end", seconds(*piece.range.end()))];
+        form.extend(limit.map(|limit| ("limit", limit.to_string())));
+        Ok(self.runtime.block_on(self.server.post_form::<Reply<Option<_>>>("series", &form))?.data.unwrap_or_default())
     }
 
     /// A query that the server finds invalid has the answer [`Answer::Refused`]. One that has timed out is not repeated.
@@ -89,43 +124,44 @@ impl<'a> Side<'a> {
         }
     }
 
-    /// Adds the samples of a selector to `found`, with stale markers and without external labels.
-    pub(super) fn read(
-        &self,
-        matchers: &[Matcher],
-        range: &TimeRange,
-        found: &mut StoredSeries,
-    ) -> Result<Result<(), Refusal>, TransferError> {
-        let selector = format!("{{{}}}", matchers.iter().map(ToString::to_string).collect::<Vec<_>>().join(","));
-        let form = [("match[]", selector), ("start", seconds(*range.start())), ("end", seconds(*range.end()))];
+    /// Adds the samples of a piece to `all`, without external labels.
+    pub(super) fn read(&self, piece: &Piece, all: &mut StoredSeries) -> Result<Result<(), Refusal>, TransferError> {
+        let mut refusal = None;
         let mut read = || {
-            let listed = self.runtime.block_on(self.server.post_form::<Reply<Vec<BTreeMap<String, String>>>>("series", &form))?.data;
+            let (listed, piece) = if self.reader.protocol() == Protocol::Streamed {
+                (self.series(piece, None)?, Piece::new(piece.matchers.iter().map(as_pattern).collect(), piece.range.clone()))
+            } else {
+                (Vec::new(), piece.clone())
+            };
             let stored = StoredLabels::new(listed);
-            let mut bytes: usize = found.values().flatten().map(|chunk| chunk.data.len()).sum();
-            for series in self.server.read(self.runtime.handle(), range, &matchers.iter().map(as_pattern).collect::<Vec<_>>())? {
-                let (labels, chunks) = series?;
-                let mut series = Series { labels, chunks };
-                series.trim(range, &[])?;
-                bytes += series.chunks.iter().map(|chunk| chunk.data.len()).sum::<usize>();
-                if bytes > CHUNK_BYTES_MAX {
-                    return Err(TransferError::SeriesTooLarge { labels: series.labels, limit: CHUNK_BYTES_MAX });
+            let mut bytes: usize = all.values().flatten().map(|chunk| chunk.data.len()).sum();
+            self.reader.read(vec![piece], |_, found| {
+                match found {
+                    Found::Series(series) if !series.chunks.is_empty() => {
+                        bytes += series.chunks.iter().map(|chunk| chunk.data.len()).sum::<usize>();
+                        if bytes > CHUNK_BYTES_MAX {
+                            return Err(TransferError::SeriesTooLarge { labels: series.labels, limit: CHUNK_BYTES_MAX });
+                        }
+                        all.entry(stored.of(&series.labels)).or_default().extend(series.chunks);
+                    }
+                    Found::LostHistograms { labels, .. } => refusal = Some(format!("the histograms of {labels} cannot be rebuilt")),
+                    Found::Doubt(doubt) => refusal = Some(doubt.to_string()),
+                    Found::Series(_) | Found::Counted(_) => {}
                 }
-                if !series.chunks.is_empty() {
-                    found.entry(stored.of(&series.labels)).or_default().extend(series.chunks);
-                }
-            }
-            Ok(())
+                Ok(())
+            })
         };
-        refusable(read())
+        Ok(refusable(read())?.and(refusal.map_or(Ok(()), Err)))
     }
 }
 
 /// Remote read takes an equality with an external label to mean that the label is not stored. It takes a pattern literally.
 fn as_pattern(matcher: &Matcher) -> Matcher {
-    let escaped: String =
-        matcher.value.chars().flat_map(|c| r"\.+*?()|[]{}^$".contains(c).then_some('\\').into_iter().chain([c])).collect();
-    let is_affected = matcher.op == MatchOp::Equal && matcher.name != model::labels::METRIC_NAME;
-    is_affected.then(|| Matcher::new(&matcher.name, MatchOp::Regex, escaped).ok()).flatten().unwrap_or_else(|| matcher.clone())
+    let is_affected = matcher.op == MatchOp::Equal && matcher.name != METRIC_NAME;
+    is_affected
+        .then(|| Matcher::new(&matcher.name, MatchOp::Regex, escaped(&matcher.value)).ok())
+        .flatten()
+        .unwrap_or_else(|| matcher.clone())
 }
 
 /// The labels that a server has stored. Remote read adds its external labels to them.
@@ -139,7 +175,7 @@ impl StoredLabels {
     fn new(listed: Vec<BTreeMap<String, String>>) -> Self {
         let mut shapes = Vec::from_iter(listed.iter().map(|labels| labels.keys().cloned().collect::<Vec<_>>()).collect::<BTreeSet<_>>());
         shapes.sort_by_key(|names| std::cmp::Reverse(names.len()));
-        Self { all: listed.iter().map(super::answer::labels_of).collect(), shapes }
+        Self { all: listed.iter().map(labels_of).collect(), shapes }
     }
 
     fn of(&self, extended: &Labels) -> Labels {

@@ -81,6 +81,8 @@ struct Found {
     needs_eof: bool,
     /// Whether a cut was reported as damage.
     is_cut: bool,
+    /// Whether a line was reported as damage.
+    is_damaged: bool,
     /// The most digits that a timestamp in text has had before and after its decimal point.
     digits: Option<Digits>,
 }
@@ -150,6 +152,7 @@ impl FileReader<'_, '_> {
                 // Only a line without a line break is left at the end.
                 if let Err(source) = self.read_line(line, text, is_at_end) {
                     let mistake = self.mistake(&source, is_at_end);
+                    self.found.is_damaged = true;
                     self.found.is_cut |= mistake == Some(Mistake::Cut);
                     self.survey.damaged(TransferError::Line { path: self.path.to_owned(), line, source, mistake })?;
                 }
@@ -157,6 +160,9 @@ impl FileReader<'_, '_> {
             self.spill.flush_if_full()?;
             self.survey.progress.add(self.found.samples - before);
             if is_at_end {
+                if self.found.whole_range.is_none() && !self.found.is_damaged {
+                    return self.survey.damaged(TransferError::EmptyFile { path: self.path.to_owned() });
+                }
                 self.describe();
                 return Ok(());
             }

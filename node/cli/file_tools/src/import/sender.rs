@@ -71,6 +71,8 @@ pub(super) struct Sender<'a> {
     current: Option<SeriesKey>,
     /// The series of this day up to this one were sent before an interruption.
     resume_after: Option<SeriesKey>,
+    /// Whether the last request has no position.
+    is_ahead_of_position: bool,
     /// Holds the series of a day on which labels may collide, until the day ends.
     regrouper: Option<Regrouper>,
     /// The subjects of the messages that are shown only once.
@@ -109,6 +111,7 @@ impl<'a> Sender<'a> {
             position: Position::START,
             current: None,
             resume_after: None,
+            is_ahead_of_position: false,
             regrouper: None,
             noted: BTreeSet::new(),
             unused_aliases: (0..settings.labels.replica_aliases.len()).collect(),
@@ -190,11 +193,24 @@ impl<'a> Sender<'a> {
     ///
     /// A source that does not announce its series resumes at the start of a day.
     pub(super) fn start_series(&mut self, key: SeriesKey) -> bool {
-        if self.resume_after.as_ref().is_some_and(|last| key <= *last) {
+        if self.was_sent(&key) {
             return false;
         }
         (self.resume_after, self.current) = (None, Some(key));
         true
+    }
+
+    /// Whether a series, or a group of series, was sent before an interruption.
+    pub(super) fn was_sent(&self, key: &SeriesKey) -> bool {
+        self.resume_after.as_ref().is_some_and(|last| key <= last)
+    }
+
+    /// Announces that a group of series is complete, for a source that has only its groups in ascending order.
+    pub(super) fn end_group(&mut self, key: SeriesKey) -> Result<(), TransferError> {
+        if self.is_ahead_of_position && self.regrouper.is_none() {
+            self.submit(Some(Position { after: Some(key), ..self.position }))?;
+        }
+        Ok(())
     }
 
     pub(super) fn damaged(&mut self, error: TransferError) -> Result<(), TransferError> {
@@ -334,6 +350,7 @@ impl<'a> Sender<'a> {
         let response = (!bodies.is_empty()).then(|| self.runtime.spawn(post_in_order(self.server.clone(), bodies)));
         let left_out = std::mem::take(&mut self.left_out);
         self.submitted += std::mem::take(&mut self.body_samples) + left_out.samples();
+        self.is_ahead_of_position = position.is_none();
         self.in_flight.push_back(Request { response, left_out, position });
         Ok(())
     }

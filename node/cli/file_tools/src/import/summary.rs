@@ -21,6 +21,9 @@ pub(super) const IN_SECONDS: &str = "timestamp_in_seconds";
 /// The reason for a series that would be mixed with another one.
 pub(super) const COLLISION: &str = "label_collision";
 
+/// The reason for native histograms that the source's answer does not describe well enough.
+pub(super) const NOT_REBUILT: &str = "histogram_not_rebuilt";
+
 /// The key of the example of a conflict between the replicas of one command. It must not hide the server's example of a conflict.
 const CONFLICTING_REPLICAS: &str = "conflicting_replicas";
 
@@ -64,6 +67,8 @@ pub(super) enum Cause {
     UnknownSeries,
     Retention,
     MissingInSource,
+    SourceWarning,
+    CountMismatch,
     MissingEof,
     IncompleteObject,
 }
@@ -105,6 +110,8 @@ impl fmt::Display for LeftBehind {
             Cause::UnknownSeries => "belong in part to series whose labels the write-ahead log (WAL) does not have",
             Cause::Retention => "are older than the workspace's retention",
             Cause::MissingInSource => "are incomplete, as the source server reports",
+            Cause::SourceWarning => "may be incomplete, because the source server answered with warnings; import this range again",
+            Cause::CountMismatch => "are incomplete: the source server counts more than it returns; import this range again",
             Cause::MissingEof => "may be missing: OpenMetrics ends with # EOF and this file does not, so it looks cut off",
             Cause::IncompleteObject => "may be missing: this object has no directory, so its upload or its copy did not finish",
         };
@@ -141,6 +148,14 @@ impl Summary {
         }
     }
 
+    /// Keeps one range for each source and cause, which spans all that were recorded. The range must have both ends.
+    pub(super) fn leave_behind(&mut self, new: LeftBehind) {
+        match self.left_behind.iter_mut().find(|known| known.source == new.source && known.cause == new.cause) {
+            Some(known) => (known.start, known.end) = (known.start.take().min(new.start), known.end.take().max(new.end)),
+            None => self.left_behind.push(new),
+        }
+    }
+
     pub(super) fn replica_conflict(&mut self, samples: u64, example: impl FnOnce() -> String) {
         self.conflicting += samples;
         self.examples.entry(CONFLICTING_REPLICAS.to_owned()).or_insert_with(example);
@@ -168,6 +183,7 @@ impl Summary {
         self.deduplicated += other.deduplicated;
         self.damaged_parts += other.damaged_parts;
         other.refused.into_iter().for_each(|(reason, samples)| *self.refused.entry(reason).or_default() += samples);
+        other.left_behind.into_iter().for_each(|range| self.leave_behind(range));
         other.examples.append(&mut self.examples);
         self.examples = other.examples;
     }

@@ -10,12 +10,16 @@ use base::client::{Credentials, Trust};
 use bytes::Bytes;
 use exchange::frame::{self, FrameReader};
 use model::Matcher;
+use prost::Message;
+use proto::remote_read::ReadResponse;
 use reqwest::header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, RETRY_AFTER};
 use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
+use super::sigv4::AwsSigner;
 use super::{FrameSeries, Progress, TimeRange, TransferError};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,11 +32,35 @@ const BACKOFF: Backoff = Backoff::doubling(Duration::from_millis(100), Duration:
 /// How long a request is retried before the user is told, and between two such messages.
 const RETRY_NOTICE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Bytes of a JSON response. The largest is the list of metric names.
+/// Bytes of a response that is not streamed, also after decompression.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// Characters of a server's error message that are shown.
 const MESSAGE_CHARS_MAX: usize = 500;
+
+/// How long a read is retried after the status 500, with which Cortex also reports that one of its components is restarting.
+const INTERNAL_ERROR_RETRY_FOR: Duration = Duration::from_secs(30);
+
+/// How Prometheus, Cortex, Mimir, AMP and Flotilla say that a read is too large or too slow.
+const LIMIT_WORDS: [&str; 5] = ["limit", "too many samples", "timed out", "deadline exceeded", "larger than max"];
+/// How they say that they are busy, whatever the status is.
+const BUSY_WORDS: [&str; 7] = [
+    "rate exceeded",
+    "throttlingexception",
+    "resource limit reached",
+    "max concurrent",
+    "too many inflight",
+    "query queue",
+    "other queries",
+];
+
+/// A successful response of the API.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Reply<T> {
+    pub(crate) data: T,
+    #[serde(default)]
+    pub(crate) warnings: Vec<String>,
+}
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
@@ -49,8 +77,42 @@ pub(crate) enum RequestError {
     Json(#[from] serde_json::Error),
     #[error("the server does not support streamed remote read: it answered with the content type {content_type:?}")]
     NotStreamed { content_type: String },
-    #[error("the selector is too long: {0}")]
+    #[error("invalid remote read message: {0}")]
     Compression(#[from] snap::Error),
+    #[error("unexpected response: {0}")]
+    Protobuf(#[from] prost::DecodeError),
+    #[error(transparent)]
+    AwsKeys(#[from] Box<base::aws::CredentialsError>),
+    #[error("the AWS keys contain a character that an HTTP header cannot hold")]
+    AwsKeyText,
+}
+
+impl RequestError {
+    fn says(&self, words: &[&str]) -> bool {
+        matches!(self, Self::Status { message, .. } if words.iter().any(|word| message.to_lowercase().contains(word)))
+    }
+
+    /// Whether a smaller read may succeed. Cortex gives every error of remote read the status 400.
+    pub(super) fn is_limit(&self) -> bool {
+        let Self::Status { status, .. } = self else { return matches!(self, Self::TooLarge) };
+        let is_named = matches!(status.as_u16(), 400 | 500 | 503) && self.says(&LIMIT_WORDS);
+        (is_named || matches!(status.as_u16(), 413 | 422 | 504)) && !self.says(&BUSY_WORDS)
+    }
+
+    /// Whether only a shorter read may succeed.
+    pub(super) fn is_range_limit(&self) -> bool {
+        self.says(&["time range exceeds"])
+    }
+
+    /// Whether the server does not have the endpoint.
+    pub(crate) fn is_no_route(&self) -> bool {
+        matches!(self, Self::Status { status, .. } if matches!(status.as_u16(), 404 | 405 | 501)) || self.is_victoria_metrics()
+    }
+
+    /// Whether this is the answer of VictoriaMetrics to a path that it does not serve.
+    pub(crate) fn is_victoria_metrics(&self) -> bool {
+        self.says(&["unsupported path requested"])
+    }
 }
 
 /// The API of one server. Cheap to clone.
@@ -67,6 +129,9 @@ pub(crate) struct Server {
     omits_starts: Arc<AtomicBool>,
     /// Whether remote reads ask for the stored labels only.
     omits_external_labels: bool,
+    /// Whether the caller divides a read that exceeds a limit, which is therefore not retried.
+    divides_reads: bool,
+    signer: Option<Arc<AwsSigner>>,
     progress: Progress,
 }
 
@@ -97,10 +162,21 @@ impl Server {
             retry_for,
             has_responded: Arc::default(),
             omits_external_labels: false,
+            divides_reads: false,
+            signer: None,
             has_gaps: Arc::default(),
             omits_starts: Arc::default(),
             progress: progress.clone(),
         })
+    }
+
+    pub(super) fn signed_by(self, signer: Option<AwsSigner>) -> Self {
+        Self { signer: signer.map(Arc::new), ..self }
+    }
+
+    /// Returns a client of the same server that does not retry what [`RequestError::is_limit`].
+    pub(super) fn for_divisible_reads(&self) -> Self {
+        Self { divides_reads: true, ..self.clone() }
     }
 
     /// Returns a client of the same server that does not retry.
@@ -167,12 +243,8 @@ impl Server {
 
     /// Starts a streamed remote read. This and the iterator block, so they must not be used on the runtime.
     pub(crate) fn read(&self, runtime: &Handle, range: &TimeRange, matchers: &[Matcher]) -> Result<FrameSeries<'static>, TransferError> {
-        let request = frame::read_request(*range.start(), *range.end(), matchers);
         let attempt = || async {
-            let request = self.http.post(self.url("read")).body(snap::raw::Encoder::new().compress_vec(&request)?);
-            let request = request.header(CONTENT_TYPE, "application/x-protobuf").header(CONTENT_ENCODING, "snappy");
-            let request = if self.omits_external_labels { request.header("X-External-Labels", "omit") } else { request };
-            let response = self.send(request.header("X-Prometheus-Remote-Read-Version", "0.1.0")).await?;
+            let response = self.start_read(range, matchers).await?;
             let content_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
             if !content_type.starts_with("application/x-streamed-protobuf") {
                 return Err(RequestError::NotStreamed { content_type: content_type.to_owned() });
@@ -187,12 +259,37 @@ impl Server {
         }))
     }
 
+    /// Does a remote read of a server that answers with one message.
+    pub(super) async fn read_unstreamed(&self, range: &TimeRange, matchers: &[Matcher]) -> Result<ReadResponse, TransferError> {
+        let attempt = || async {
+            let compressed = body(self.start_read(range, matchers).await?).await?;
+            if snap::raw::decompress_len(&compressed)? > RESPONSE_BYTES_MAX {
+                return Err(RequestError::TooLarge);
+            }
+            Ok(ReadResponse::decode(&snap::raw::Decoder::new().decompress_vec(&compressed)?[..])?)
+        };
+        self.retry("read", attempt).await
+    }
+
+    async fn start_read(&self, range: &TimeRange, matchers: &[Matcher]) -> Result<Response, RequestError> {
+        let message = snap::raw::Encoder::new().compress_vec(&frame::read_request(*range.start(), *range.end(), matchers))?;
+        let request = self.http.post(self.url("read")).body(message);
+        let request = request.header(CONTENT_TYPE, "application/x-protobuf").header(CONTENT_ENCODING, "snappy");
+        let request = if self.omits_external_labels { request.header("X-External-Labels", "omit") } else { request };
+        self.send(request.header("X-Prometheus-Remote-Read-Version", "0.1.0")).await
+    }
+
     async fn json<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, RequestError> {
         Ok(serde_json::from_slice(&body(self.send(request).await?).await?)?)
     }
 
     async fn send(&self, request: RequestBuilder) -> Result<Response, RequestError> {
-        let response = request.send().await.map_err(|error| RequestError::Connection(error.without_url()))?;
+        let unsent = |error: reqwest::Error| RequestError::Connection(error.without_url());
+        let mut request = request.build().map_err(unsent)?;
+        if let Some(signer) = &self.signer {
+            signer.sign(&mut request).await?;
+        }
+        let response = self.http.execute(request).await.map_err(unsent)?;
         self.has_responded.store(true, Ordering::Relaxed);
         let status = response.status();
         if status.is_success() {
@@ -225,14 +322,19 @@ impl Server {
                 Ok(value) => return Ok(value),
                 Err(error) => error,
             };
+            let waited = first_failure.get_or_insert_with(Instant::now).elapsed();
             let pause = match &source {
+                _ if self.divides_reads && source.is_limit() => None,
                 RequestError::Connection(_) | RequestError::Broken(_) if self.has_responded.load(Ordering::Relaxed) => Some(delay),
                 RequestError::Status { status, retry_after, .. } if matches!(status.as_u16(), 408 | 429 | 502..=504) => {
                     Some(retry_after.unwrap_or(delay).clamp(BACKOFF.first(), RETRY_NOTICE_INTERVAL))
                 }
+                RequestError::Status { status, .. } if self.divides_reads => {
+                    let may_pass = *status == StatusCode::INTERNAL_SERVER_ERROR && waited < INTERNAL_ERROR_RETRY_FOR;
+                    (may_pass || source.says(&BUSY_WORDS)).then_some(delay)
+                }
                 _ => None,
             };
-            let waited = first_failure.get_or_insert_with(Instant::now).elapsed();
             let Some(pause) = pause.filter(|_| waited < self.retry_for) else {
                 return Err(TransferError::Request { url: self.name(path), source });
             };

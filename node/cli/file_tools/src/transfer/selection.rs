@@ -11,6 +11,9 @@ use super::TransferError;
 
 pub(crate) const DAY_MS: i64 = 86_400_000;
 
+/// How far back history is searched for, unless the user gives a start.
+pub(crate) const HISTORY_MS: i64 = 3650 * DAY_MS;
+
 /// The last millisecond of the year 9999. It catches times that were typed in milliseconds.
 const TIME_MAX: Timestamp = 253_402_300_799_999;
 
@@ -24,6 +27,17 @@ pub(crate) fn day_of(time_ms: Timestamp) -> i64 {
 /// Returns the date of a day, such as `2026-01-31`.
 pub(crate) fn day_name(day: i64) -> String {
     format_time(day.saturating_mul(DAY_MS)).split('T').next().unwrap_or_default().to_owned()
+}
+
+/// Divides a range into slices, the newest first. They grow with their age from one day to 30, which every server can query.
+pub(crate) fn slices_back(range: &TimeRange) -> Vec<TimeRange> {
+    let (mut slices, mut end_ms) = (Vec::new(), *range.end());
+    while end_ms >= *range.start() {
+        let length_ms = ((range.end() - end_ms) / 8).clamp(DAY_MS, 30 * DAY_MS);
+        slices.push((end_ms - length_ms + 1).max(*range.start())..=end_ms);
+        end_ms -= length_ms;
+    }
+    slices
 }
 
 /// The flags that select series and times.
@@ -152,6 +166,15 @@ impl Selection {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn slices_cover_a_range_without_gaps_and_stay_few() {
+        for length_ms in [0, 1, DAY_MS - 1, DAY_MS, 39 * DAY_MS + 7, HISTORY_MS] {
+            let slices = slices_back(&(5..=5 + length_ms));
+            assert_eq!((*slices[0].end(), *slices[slices.len() - 1].start()), (5 + length_ms, 5));
+            assert!(slices.len() <= 160 && slices.windows(2).all(|two| *two[0].start() == two[1].end() + 1));
+        }
+    }
 
     #[test]
     fn times_are_read_in_all_forms() {

@@ -1,7 +1,7 @@
 //! Streams of series whose samples stay in their chunks.
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 
 use exchange::chunk::{Chunk, Samples};
 use exchange::frame::FrameReader;
@@ -14,6 +14,11 @@ const FRAME_BYTES_MAX: usize = 64 << 20;
 
 /// Memory for the chunks of one series in one response.
 const SERIES_BYTES_MAX: usize = 512 << 20;
+
+/// Converts the labels of a JSON response.
+pub(crate) fn labels_of(labels: &BTreeMap<String, String>) -> Labels {
+    Labels::from_pairs(labels.keys().map(String::as_str).zip(labels.values().map(String::as_str)))
+}
 
 #[derive(Clone, Debug)]
 pub(crate) struct Series {
@@ -35,11 +40,15 @@ impl Series {
     pub(crate) fn samples(&self) -> Result<Samples, TransferError> {
         let mut samples = Samples::default();
         self.chunks.iter().try_for_each(|chunk| self.decode(chunk, &mut samples))?;
+        Ok(Self::sorted(samples))
+    }
+
+    pub(super) fn sorted(mut samples: Samples) -> Samples {
         samples.floats.sort_by_key(|sample| sample.timestamp_ms);
         samples.floats.dedup_by_key(|sample| sample.timestamp_ms);
         samples.histograms.sort_by_key(|(timestamp_ms, _)| *timestamp_ms);
         samples.histograms.dedup_by_key(|(timestamp_ms, _)| *timestamp_ms);
-        Ok(samples)
+        samples
     }
 
     /// Removes the samples outside `range` and those within `deleted`, and returns the number of the latter.
