@@ -1,6 +1,6 @@
 //! Series of another source, all with one more label than it knows.
 
-use super::{RawSeries, Select, SeriesSet, SeriesSource, SeriesView, SourceError, Split, Thin, Visitor};
+use super::{Needs, RawSeries, Select, SeriesSet, SeriesSource, SeriesView, SourceError, Split, Thin, Visitor};
 use crate::error::EvalError;
 use model::Labels;
 use model::labels::LabelsBuilder;
@@ -30,6 +30,18 @@ pub fn with_common_label(labels: &Labels, name: &str, value: &str) -> Labels {
 impl CommonLabel {
     fn beside(&self, labels: &Labels) -> Labels {
         with_common_label(labels, &self.name, &self.value)
+    }
+
+    /// A displaced label is stored under the name of this one.
+    fn stored_needs(&self, needs: &Needs) -> Needs {
+        let mut needs = needs.clone();
+        if let Some(names) = &mut needs.label_names
+            && names.iter().any(|name| name.strip_prefix(DISPLACED_PREFIX) == Some(self.name.as_str()))
+            && let Err(at) = names.binary_search(&self.name)
+        {
+            names.insert(at, self.name.clone());
+        }
+        needs
     }
 
     /// A series with the label; copies its samples only if others hold them.
@@ -67,6 +79,7 @@ impl SeriesSource for Labelled<'_> {
         Ok(Some(Split {
             series,
             visit: Box::new(move |positions, thin, needs, visit| {
+                let needs = &label.stored_needs(needs);
                 stored(positions, thin, needs, &mut |series| visit(SeriesView { labels: &label.beside(series.labels), ..series }))
             }),
         }))
