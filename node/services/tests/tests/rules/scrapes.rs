@@ -1,8 +1,10 @@
 //! What it costs a rule to wait for the scrapes that were answered before its slot.
 
+use db_client::TargetScope;
 use db_client::recent::{LeftOut, RecentRead};
 use db_client::scrape::{RecentScrapes, ScrapeQueues};
 use futures::future::BoxFuture;
+use model::Labels;
 use scrape_config::job::Protocol;
 use scrape_config::result::Body;
 use service_tests::TestNode;
@@ -15,6 +17,7 @@ use tokio::time::{advance, sleep};
 /// It shares no factor with the 250 ms between two shared writes, so the slots meet every phase of them.
 const SHORT_INTERVAL_MS: i64 = 107;
 const POLL_MS: i64 = 5;
+const TARGETS: u32 = 10;
 
 /// The queue of a node that does not answer.
 #[derive(Debug)]
@@ -34,7 +37,7 @@ impl ScrapeQueues for StuckQueues {
     }
 
     fn scraped(&self, _: &str) -> BTreeSet<u64> {
-        BTreeSet::new()
+        (0..TARGETS).map(|n| TargetScope::of(&Labels::from_pairs([("job", "a"), ("instance", &n.to_string())])).key()).collect()
     }
 
     fn remote_hosts<'a>(&'a self, _: &'a str) -> BoxFuture<'a, std::collections::BTreeMap<u64, Arc<str>>> {
@@ -56,7 +59,7 @@ async fn start_rule(node: &TestNode, interval_ms: i64) {
         })
     }));
     let target = |n: u32| format!("{{targets: ['127.0.0.1:1'], labels: {{instance: '{n}', __metrics_path__: /{}}}}}", n * 37);
-    let targets: Vec<String> = (0..10).map(target).collect();
+    let targets: Vec<String> = (0..TARGETS).map(target).collect();
     node.set_file(&format!("scrape_configs: [{{job_name: a, scrape_interval: 1s, static_configs: [{}]}}]", targets.join(", ")));
     node.until("up == 1", 10).await;
     node.define(Some("main"), &format!("groups: [{{name: g, interval: {interval_ms}ms, rules: [{{record: r, expr: count(up)}}]}}]")).await;

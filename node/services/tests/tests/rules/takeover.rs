@@ -103,9 +103,12 @@ async fn only_the_rule_with_a_silent_series_waits(replacement: Option<Replacemen
     scrape(&["m", "gone"], 20).await;
     assert_eq!([is_running("a").await, is_running("b").await], [true, true], "before the outage");
     advance(Duration::from_secs(20)).await;
-    scrape(&["m"], 20).await;
+    // The gap in a pushed series is awaited for 50 s, and a silent series for 90 s.
+    scrape(&["m"], 45).await;
+    assert_eq!([is_running("a").await, is_running("b").await], [false, false]);
+    scrape(&["m"], 10).await;
     assert_eq!([is_running("a").await, is_running("b").await], [false, true]);
-    scrape(&["m"], 75).await;
+    scrape(&["m"], 40).await;
     assert_eq!(node.query("count_over_time(a[90s]) >= 89").await.len(), 1, "the rule makes up for its wait");
 }
 
