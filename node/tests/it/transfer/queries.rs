@@ -66,7 +66,8 @@ async fn queries_copy_prometheus_2_and_3_with_low_limits() {
         fs::write(tool.path("prometheus.yml"), "").unwrap();
         let flags = ["--storage.tsdb.path=data", "--log.level=error", "--query.max-samples=200", "--enable-feature=native-histograms"];
         let mut command = program(name, &tool);
-        let source = Peer::start(command.args(flags).arg("--web.enable-remote-write-receiver"), "--web.listen-address").await;
+        command.args(flags).args(["--config.file=prometheus.yml", "--web.enable-remote-write-receiver"]);
+        let source = Peer::start(&mut command, "--web.listen-address").await;
         assert_eq!(tool.import(&[&source.url, "--query-api"]).expect(0, &[]).counts(), [want.len() as u64, 0, 0]);
         assert!(tool.stored("{__name__=~'.+'}") == want, "{name}");
         if name == "prometheus" {
