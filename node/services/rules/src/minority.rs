@@ -31,7 +31,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 const ROUND: Duration = Duration::from_secs(1);
@@ -39,8 +38,6 @@ const ROUND: Duration = Duration::from_secs(1);
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Of the nodes with a replica that reach each other, each waits this much longer than the one with the next lower ID.
 const TURN_MS: i64 = 3000;
-/// The copies of one group that hand over at a time. All fall silent together, and each request takes about 40 kB until it is answered.
-const HANDOVERS_MAX: usize = 16;
 /// A process that has stood still for longer counts as restarted, because its rules and silences may be old.
 const STANDSTILL_MS_MAX: i64 = 600_000;
 
@@ -53,8 +50,6 @@ struct WatchedGroup {
     /// Since when the group has not had a working leader.
     stalled_since_ms: Option<Timestamp>,
     failures: Failures,
-    /// See [`HANDOVERS_MAX`].
-    handovers: Arc<Semaphore>,
 }
 
 /// Returns a note for the status while this node acts for control groups.
@@ -87,7 +82,8 @@ pub fn run(node: Arc<RulesHandle>, replicas: Arc<dyn LocalReplicas<WorkspaceStat
             let mut before = std::mem::take(&mut groups);
             before.retain(|_, _| !has_stood_still);
             for id in control_groups.filter(has_replica).chain(copies.iter().map(|leader| leader.group())) {
-                groups.entry(id).or_insert_with(|| before.remove(&id).unwrap_or_else(|| WatchedGroup::new(id)));
+                let unknown = WatchedGroup { id, current: None, stalled_since_ms: None, failures: Failures::default() };
+                groups.entry(id).or_insert_with(|| before.remove(&id).unwrap_or(unknown));
             }
             let causes = node.peers.unwritable_shards(&meta);
             let cause_of = |group: ShardId| causes.get(&group.0).copied().filter(|cause| *cause != Unwritable::NoLeader);
@@ -104,14 +100,13 @@ pub fn run(node: Arc<RulesHandle>, replicas: Arc<dyn LocalReplicas<WorkspaceStat
             let mut made = Vec::new();
             for group in groups.values_mut().filter(|_| may_act) {
                 let Some(cause) = cause_of(group.id) else { continue };
-                let leaders = Box::pin(group.make_copies(&node, &*replicas, &meta, cause)).await;
-                made.extend(leaders.into_iter().map(|leader| (leader, Arc::clone(&group.handovers))));
+                made.extend(Box::pin(group.make_copies(&node, &*replicas, &meta, cause)).await);
             }
             // The first slots must know whether the node is cut off.
             Box::pin(survey.update(&node, !made.is_empty())).await;
-            for (leader, handovers) in made {
+            for leader in made {
                 group::start(&node, &leader);
-                group::spawn(&node, "handover of alerts", &leader, attend(Arc::clone(&node), Arc::clone(&leader), handovers));
+                group::spawn(&node, "handover of alerts", &leader, attend(Arc::clone(&node), Arc::clone(&leader)));
             }
         }
     })
@@ -133,11 +128,6 @@ fn reachable_holders(node: &RulesHandle, group: ShardId) -> Vec<StoreId> {
 }
 
 impl WatchedGroup {
-    fn new(id: ShardId) -> Self {
-        let handovers = Arc::new(Semaphore::new(HANDOVERS_MAX));
-        Self { id, current: None, stalled_since_ms: None, failures: Failures::default(), handovers }
-    }
-
     /// Only a leader ends a stall. A node that answers pings for a moment, as in a crash loop, does not.
     async fn observe(&mut self, node: &RulesHandle, replicas: &dyn LocalReplicas<WorkspaceState>, cause: Option<Unwritable>) {
         let replica = node.metadata.view().get().replica_on(self.id, node.local.store_id()).map(|record| ReplicaId(record.replica));
@@ -195,16 +185,12 @@ impl WatchedGroup {
 }
 
 /// Reports an isolation while the copy speaks, and hands over while it is silent. Ends the copy when it is no longer needed.
-async fn attend(node: Arc<RulesHandle>, leader: Arc<Leader>, handovers: Arc<Semaphore>) {
+async fn attend(node: Arc<RulesHandle>, leader: Arc<Leader>) {
     let Some(copy) = leader.copy() else { return };
     let (mut report, mut progress) = (isolation::Report::default(), handover::Progress::default());
     loop {
         Box::pin(report.update(&node, &leader, copy)).await;
-        if copy.is_silent()
-            && let Ok(_turn) = handovers.acquire().await
-            && copy.is_silent()
-            && Box::pin(progress.advance(&node, &leader, copy)).await
-        {
+        if copy.is_silent() && Box::pin(progress.advance(&node, &leader, copy)).await {
             tracing::info!(workspace = leader.workspace(), "the control group has taken over the alerts from this node");
             break;
         }
