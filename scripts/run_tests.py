@@ -74,9 +74,7 @@ def plan(part: Part, tiers: Tiers, tests: list[Test], arguments: argparse.Namesp
     own = tiers.tests_of(part, tests)
     seeded = []
     if arguments.tier == "deep":
-        for test in filter(lambda test: test.takes_seed, own):
-            count = arguments.seeds or tiers.seeds.count_in_deep_run(test)
-            seeded.append(SeededTest(test, list(range(arguments.seed, arguments.seed + count))))
+        seeded = [SeededTest(test, tiers.seeds.in_deep_run(test, arguments.seed, arguments.seeds)) for test in own if test.takes_seed]
     elif part.name == "simulation":
         seeded = [SeededTest(test, seeds) for test in tests if test.program == SIMULATION and (seeds := tiers.seeds.in_gate(test))]
     values = {"binary": shlex.quote(binary()), "jepsen": shlex.quote(str(TARGET / "debug/jepsen")), "seed": arguments.seed}

@@ -45,9 +45,12 @@ class Seeds:
     failed: dict[str, list[int]]
 
     def in_gate(self, test: Test) -> list[int]:
-        failed = [seed for selector, seeds in self.failed.items() if selects(selector, test) for seed in seeds]
-        fixed = next((seeds for selector, seeds in self.gate.items() if test.takes_seed and selects(selector, test)), [])
-        return sorted({*fixed, *failed})
+        return next((seeds for selector, seeds in self.gate.items() if test.takes_seed and selects(selector, test)), [])
+
+    def in_deep_run(self, test: Test, first: int, count: int | None) -> list[int]:
+        """Returns `count` fresh seeds, or else the usual number of them and those that once failed."""
+        failed = [] if count else [seed for selector, seeds in self.failed.items() if selects(selector, test) for seed in seeds]
+        return [*range(first, first + (count or self.count_in_deep_run(test))), *failed]
 
     def count_in_deep_run(self, test: Test) -> int:
         return next((count for selector, count in self.deep.items() if selects(selector, test)), 0)

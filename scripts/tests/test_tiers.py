@@ -42,10 +42,14 @@ class Assignment(unittest.TestCase):
         self.assertEqual(self.part_of(GENERATED), "rules")
         self.assertEqual(self.part_of(Test("sim::it", "outages::long", is_slow=True)), "rules")
 
-    def test_the_gate_runs_the_fixed_seeds_and_those_that_failed(self) -> None:
-        self.assertEqual(self.tiers.seeds.in_gate(GENERATED), [1, 2, 77])
-        self.assertEqual(self.tiers.seeds.in_gate(SHORT), [5])
-        self.assertEqual(self.tiers.seeds.in_gate(COSTLY), [77])
+    def test_the_gate_runs_the_fixed_seeds(self) -> None:
+        self.assertEqual(self.tiers.seeds.in_gate(GENERATED), [1, 2])
+        self.assertEqual(self.tiers.seeds.in_gate(SHORT), [])
+        self.assertEqual(self.tiers.seeds.in_gate(COSTLY), [])
+
+    def test_the_deep_run_adds_the_seeds_that_failed_unless_it_is_given_a_number(self) -> None:
+        self.assertEqual(self.tiers.seeds.in_deep_run(GENERATED, 100, None), [*range(100, 120), 77])
+        self.assertEqual(self.tiers.seeds.in_deep_run(GENERATED, 100, 2), [100, 101])
 
     def test_a_test_in_no_part_or_in_two_is_an_error(self) -> None:
         for name, problem in [("new::a", "is in no tier"), ("cold_new_reads::a", "is in storage and api")]:
