@@ -11,6 +11,7 @@ use crate::queue::recent::RecentBuffer;
 use crate::recall::Memories;
 use crate::scheduler::Scheduler;
 use crate::supervisor::Leaders;
+use crate::sync::SharedExchange;
 use db_client::keys::WorkspaceKeys;
 use db_client::leadership::Leaderships;
 use db_client::query::Querier;
@@ -41,6 +42,7 @@ pub struct ScraperHandle {
     fetcher: Fetcher,
     pub(crate) leaders: Leaders,
     pub(crate) lists: Lists,
+    pub(crate) adoption_exchange: SharedExchange,
     pub(crate) scheduler: Scheduler,
     pub(crate) queue: WriteQueue,
     pub(crate) recent: Arc<RecentBuffer>,
@@ -78,6 +80,7 @@ impl ScraperHandle {
             fetcher,
             leaders: Leaders::default(),
             lists: Lists::default(),
+            adoption_exchange: SharedExchange::default(),
             scheduler: Scheduler::default(),
             queue: WriteQueue::new(db().shares().scrape_queue, db().clock().monotonic()),
             recent: Arc::new(RecentBuffer::new(RecentSamples::new(db().memory(), db().config().storage.memory_bytes / 4))),

@@ -13,7 +13,9 @@ use futures::stream::FuturesUnordered;
 use model::StoreId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 /// How often restarted nodes are looked for, and failed requests are repeated.
@@ -27,6 +29,35 @@ const OUTLINES_MAX: usize = 8;
 const FETCHES_MAX: usize = 4;
 /// How long a new leader waits for the lists of nodes that answer pings.
 const ADOPTION_MAX: Duration = Duration::from_secs(10);
+
+/// Lets the leaders that start together share an exchange of announcements.
+///
+/// An announcement names every workspace. With one exchange for each leader, the memory would grow with the square of their number.
+#[derive(Debug, Default)]
+pub(crate) struct SharedExchange {
+    /// How many exchanges have begun.
+    begun: AtomicU64,
+    last: Mutex<FinishedExchange>,
+}
+
+#[derive(Debug, Default)]
+struct FinishedExchange {
+    number: u64,
+    is_complete: bool,
+}
+
+impl SharedExchange {
+    /// Returns the result of an exchange that has begun after this call. If the caller that runs it is dropped, the next one runs its own.
+    async fn join(&self, exchange: impl Future<Output = bool>) -> bool {
+        let earlier = self.begun.load(Ordering::SeqCst);
+        let mut last = self.last.lock().await;
+        if last.number <= earlier {
+            let number = self.begun.fetch_add(1, Ordering::SeqCst) + 1;
+            *last = FinishedExchange { number, is_complete: exchange.await };
+        }
+        last.is_complete
+    }
+}
 
 /// Exchanges announcements with a node. A node that cannot understand them needs none, which is no error.
 async fn announce(node: &ScraperHandle, store: StoreId) -> Result<(), CallError> {
@@ -81,19 +112,18 @@ pub(crate) async fn run_announcer(node: Arc<ScraperHandle>) {
 
 /// For each workspace, the reachable nodes that have a newer list than this node, the newest first.
 pub(crate) fn newer_lists(node: &ScraperHandle) -> BTreeMap<String, Vec<StoreId>> {
-    let mut newer: BTreeMap<String, Vec<_>> = BTreeMap::new();
-    for other in node.lists.reachable(node) {
-        for (workspace, version) in &other.versions {
-            if node.lists.get(workspace).is_none_or(|held| held.version < *version) && is_of_current(node, workspace, *version) {
-                newer.entry(workspace.clone()).or_default().push((*version, StoreId(other.store)));
-            }
-        }
-    }
-    let sorted = newer.into_iter().map(|(workspace, mut holders)| {
-        holders.sort_unstable();
-        (workspace, holders.into_iter().rev().map(|(_, store)| store).collect())
-    });
-    sorted.collect()
+    let others = node.lists.reachable(node);
+    let workspaces: BTreeSet<&String> = others.iter().flat_map(|other| other.versions.keys()).collect();
+    workspaces.into_iter().filter_map(|workspace| Some((workspace.clone(), holders_of_newer(node, &others, workspace)?))).collect()
+}
+
+/// Returns those of `others` that have a newer list of a workspace than this node, the newest first, if there are any.
+pub(crate) fn holders_of_newer(node: &ScraperHandle, others: &[Arc<Announcement>], workspace: &str) -> Option<Vec<StoreId>> {
+    let held = node.lists.get(workspace).map(|list| list.version);
+    let mut holders = Vec::from_iter(others.iter().filter_map(|other| Some((*other.versions.get(workspace)?, StoreId(other.store)))));
+    holders.retain(|(version, _)| held < Some(*version) && is_of_current(node, workspace, *version));
+    holders.sort_unstable();
+    (!holders.is_empty()).then(|| holders.into_iter().rev().map(|(_, store)| store).collect())
 }
 
 /// Fetches newer lists as they are announced. Runs until dropped.
@@ -156,15 +186,49 @@ pub(crate) async fn fetch(node: &ScraperHandle, store: StoreId, workspace: &str)
 pub(crate) async fn adopt(node: &ScraperHandle, workspace: &str) {
     let adoption = async {
         // Without cluster time, this node does not know yet which nodes are reachable.
-        while node.metadata.time().now().is_err() || !announce_to_all(node).await {
+        while node.metadata.time().now().is_err() || !node.adoption_exchange.join(announce_to_all(node)).await {
             sleep(ANNOUNCE_PAUSE).await;
         }
-        while let Some(stores) = newer_lists(node).remove(workspace) {
+        while let Some(stores) = holders_of_newer(node, &node.lists.reachable(node), workspace) {
             fetch_from_any(node, workspace, &stores).await;
             sleep(ANNOUNCE_PAUSE).await;
         }
     };
     if timeout(ADOPTION_MAX, adoption).await.is_err() {
         tracing::warn!(workspace, "not all nodes have sent their lists of scrape targets to the new leader");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const EXCHANGE: Duration = Duration::from_millis(100);
+
+    #[tokio::test(start_paused = true)]
+    async fn a_thousand_leaders_need_few_exchanges_and_none_relies_on_one_that_began_before_it() {
+        let (shared, starts) = (&SharedExchange::default(), &parking_lot::Mutex::new(Vec::new()));
+        let leader = |delay_ms| async move {
+            sleep(Duration::from_millis(delay_ms)).await;
+            let called = Instant::now();
+            let exchange = async {
+                starts.lock().push(Instant::now());
+                sleep(EXCHANGE).await;
+                true
+            };
+            assert!(shared.join(exchange).await);
+            assert!(starts.lock().iter().any(|start| called <= *start && start.elapsed() >= EXCHANGE));
+            assert!(called.elapsed() <= 2 * EXCHANGE, "{:?}", called.elapsed());
+        };
+        join_all((0..1000).map(leader)).await;
+        assert!(starts.lock().len() <= 12, "{}", starts.lock().len());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_that_ends_during_its_exchange_leaves_no_result_to_the_others() {
+        let shared = SharedExchange::default();
+        assert!(shared.join(async { true }).await);
+        let (ended, other) = tokio::join!(timeout(EXCHANGE, shared.join(std::future::pending())), shared.join(async { false }));
+        assert!(ended.is_err() && !other);
     }
 }

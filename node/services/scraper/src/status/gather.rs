@@ -24,7 +24,7 @@ const DELAYED: &str = "its samples other than up are delayed, because the worksp
 pub fn gather<'a>(node: &'a ScraperHandle, workspace: &'a str, filter: &'a Filter) -> BoxFuture<'a, Result<Status, CallError>> {
     Box::pin(async move {
         let is_scraped = scraped_workspaces(node).contains(workspace);
-        if !is_scraped && !sync::newer_lists(node).contains_key(workspace) {
+        if !is_scraped && sync::holders_of_newer(node, &node.lists.reachable(node), workspace).is_none() {
             return Ok(Status::default());
         }
         node.messenger.ensure_control_group(workspace).await?;
