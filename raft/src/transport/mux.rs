@@ -11,6 +11,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 
@@ -229,8 +230,35 @@ impl Drop for Answers {
     fn drop(&mut self) {
         if self.link.exchanges.lock().remove(&self.stream).is_some() {
             let closed = Frame { to_replica: self.to_replica.0, stream: self.stream, body: Some(Body::Closed(true)), ..Frame::default() };
-            // If the queue is full the peer forgets with the connection.
-            let _ = self.link.outgoing.try_send(closed);
+            // Without this frame, the peer would keep the exchange for as long as the connection lasts.
+            if let Err(TrySendError::Full(closed)) = self.link.outgoing.try_send(closed)
+                && let Ok(runtime) = tokio::runtime::Handle::try_current()
+            {
+                let outgoing = self.link.outgoing.clone();
+                runtime.spawn(async move { outgoing.send(closed).await.is_ok() });
+            }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_peer_learns_of_each_exchange_that_ends_while_the_queue_is_full() {
+        let (outgoing, mut queue) = mpsc::channel(1);
+        let link = Link { outgoing, exchanges: Exchanges::default(), alive: Arc::default() };
+        for stream in 0..3 {
+            let (sender, answers) = mpsc::channel(1);
+            link.exchanges.lock().insert(stream, sender);
+            drop(Answers { store: StoreId(1), to_replica: ReplicaId(1), stream, link: link.clone(), answers });
+        }
+        drop(link);
+        let mut closed = Vec::new();
+        while let Some(frame) = queue.recv().await {
+            closed.push((frame.stream, frame.body));
+        }
+        assert_eq!(closed, [0, 1, 2].map(|stream| (stream, Some(Body::Closed(true)))));
     }
 }
