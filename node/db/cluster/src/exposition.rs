@@ -123,7 +123,12 @@ impl Exposition {
         counts
     }
 
-    /// Removes the series of a workspace that have all of these labels.
+    /// Removes one series of a gauge of a workspace.
+    pub(crate) fn remove_gauge(&self, key: &Key) {
+        self.0.gauges.0.write().remove(key);
+    }
+
+    /// Removes the series of a workspace that have all of these labels. O(series of all workspaces).
     pub fn remove(&self, labels: &[metrics::Label]) {
         self.remove_if(|key| labels.iter().all(|label| key.labels().any(|own| own == label)));
     }
@@ -229,6 +234,22 @@ mod tests {
             assert_eq!(lines.join(";"), expected);
             exposition.upkeep(|id| id == "private-a");
         }
+    }
+
+    #[test]
+    fn removing_a_gauge_leaves_the_series_with_further_labels() {
+        let exposition = Exposition::new(PrometheusBuilder::new().build_recorder());
+        let labels = vec![metrics::Label::new("workspace", "a")];
+        with_local_recorder(&exposition, || {
+            gauge!("overdue", labels.clone()).set(1);
+            gauge!("overdue", "workspace" => "a", "remote_name" => "b").set(2);
+        });
+        exposition.remove_gauge(&Key::from_parts("overdue", labels));
+        let text = exposition.render(Detail::Workspaces);
+        assert_eq!(
+            Vec::from_iter(text.lines().filter(|line| line.starts_with("overdue"))),
+            [r#"overdue{workspace="a",remote_name="b"} 2"#]
+        );
     }
 
     #[test]

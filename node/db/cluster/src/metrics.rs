@@ -1,7 +1,8 @@
 //! This crate's metrics: their names, their help texts, and typed functions that update them.
 
+use crate::ClusterHandle;
 use crate::health::Report;
-use metrics::{Label, counter, describe_counter, describe_gauge, gauge};
+use metrics::{Key, Label, counter, describe_counter, describe_gauge, gauge};
 use raft::transport::Exchanged;
 
 const HALTED_REPLICAS: &str = "flotilla_halted_replicas";
@@ -41,6 +42,12 @@ pub fn set_halted_replicas(replicas: usize) {
 pub(crate) fn overdue_labels(duty: &'static str, state: &'static str, workspace: &str, destination: Option<&str>) -> Vec<Label> {
     let always = [Label::new("workspace", workspace.to_owned()), Label::new("duty", duty), Label::new("state", state)];
     always.into_iter().chain(destination.map(|name| Label::new("remote_name", name.to_owned()))).collect()
+}
+
+pub(crate) fn remove_overdue(node: &ClusterHandle, labels: Vec<Label>) {
+    if let Some(exposition) = node.exposition() {
+        exposition.remove_gauge(&Key::from_parts(OVERDUE, labels));
+    }
 }
 
 pub(crate) fn set_overdue(labels: Vec<Label>, age_ms: i64) {

@@ -180,7 +180,7 @@ fn publish(node: &ClusterHandle, number: usize, found: Vec<Work>) {
     let series: BTreeMap<_, _> = overdue.iter().rev().map(|one| (labels(one), one.due_ms)).collect();
     let before = std::mem::replace(&mut *node.duties().overdue.lock(), overdue);
     for ended in before.iter().map(labels).filter(|labels| !series.contains_key(labels)) {
-        node.exposition().iter().for_each(|exposition| exposition.remove(&ended));
+        metrics::remove_overdue(node, ended);
     }
     series.into_iter().for_each(|(labels, due_ms)| metrics::set_overdue(labels, now_ms.saturating_sub(due_ms).max(0)));
 }
