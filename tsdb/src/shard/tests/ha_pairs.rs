@@ -109,6 +109,22 @@ fn c10_a_kept_series_follows_one_standby_and_returns_to_the_elected_replica() {
 }
 
 #[test]
+fn c10_a_series_that_returns_to_the_elected_replica_skips_only_the_scrape_that_the_standby_has_written() {
+    for offset_ms in (500..SCRAPE).step_by(1000).filter(|offset_ms| *offset_ms != SCRAPE / 2) {
+        let mut workspace = HaWorkspace::new(RulesVersion::V7, &[]);
+        workspace.apply_to_all(&entry::set_ha_keep_unmatched(true));
+        workspace.scrape("a", offset_ms, 0..1);
+        let round = |n: i64| {
+            let of_standby = workspace.scrape("b", n * SCRAPE, 1..2);
+            workspace.scrape("a", n * SCRAPE + offset_ms, 0..1);
+            [of_standby, if n >= 10 { workspace.scrape("a", n * SCRAPE + offset_ms, 1..2) } else { 0 }]
+        };
+        let stored: Vec<_> = (1..13).map(round).skip(8).collect();
+        assert_eq!(stored, [[1, 0], [1, u32::from(offset_ms > SCRAPE / 2)], [0, 1], [0, 1]], "{offset_ms}");
+    }
+}
+
+#[test]
 fn c10_a_kept_series_does_not_fall_where_a_resharding_returns_it_to_the_elected_replica() {
     let mut workspace = HaWorkspace::new(RulesVersion::V5, &[Reshard { from_ms: T0 + 8 * SCRAPE, shards: 4 }]);
     workspace.apply_to_all(&entry::set_ha_keep_unmatched(true));
