@@ -62,19 +62,25 @@ class Handler(BaseHTTPRequestHandler):
         pass
 
 
-def create_workspace(web: str, address: str, number: int) -> None:
-    def send(path: str, body: Json) -> bytes:
-        return post(f"http://{web}{path}", json.dumps(body).encode(), {"Content-Type": "application/json"})
+def send(web: str, path: str, body: Json) -> bytes:
+    return post(f"http://{web}{path}", json.dumps(body).encode(), {"Content-Type": "application/json"})
 
-    workspace = json.loads(send("/workspaces", {"clientToken": str(number)}))
-    job = {"job_name": "a", "scrape_interval": "1m", "static_configs": [{"targets": [address]}]}
-    blob = base64.b64encode(json.dumps({"scrape_configs": [job]}).encode()).decode()
-    scraper = {"scrapeConfiguration": {"configurationBlob": blob}, "destination": {"ampConfiguration": {"workspaceArn": workspace["arn"]}}}
-    send("/scrapers", scraper | {"clientToken": str(number), "source": SOURCE})
+
+def create_workspace(web: str, address: str, number: int) -> str:
+    """Returns its ARN."""
+    workspace = json.loads(send(web, "/workspaces", {"clientToken": str(number)}))
     route = {"receiver": "hook", "group_wait": "1s", "group_interval": "5s"}
     config = {"route": route, "receivers": [{"name": "hook", "webhook_configs": [{"url": f"http://{address}/{number}"}]}]}
-    send(f"/workspaces/{workspace['workspaceId']}/mimir/api/v1/alerts", {"alertmanager_config": json.dumps(config)})
-    send(f"/workspaces/{workspace['workspaceId']}/config/v1/rules/main", RULES)
+    send(web, f"/workspaces/{workspace['workspaceId']}/mimir/api/v1/alerts", {"alertmanager_config": json.dumps(config)})
+    send(web, f"/workspaces/{workspace['workspaceId']}/config/v1/rules/main", RULES)
+    return str(workspace["arn"])
+
+
+def create_scraper(web: str, address: str, number: int, arn: str) -> None:
+    job = {"job_name": "a", "scrape_interval": "1m", "static_configs": [{"targets": [address]}]}
+    blob = base64.b64encode(json.dumps({"scrape_configs": [job]}).encode()).decode()
+    scraper = {"scrapeConfiguration": {"configurationBlob": blob}, "destination": {"ampConfiguration": {"workspaceArn": arn}}}
+    send(web, "/scrapers", scraper | {"clientToken": str(number), "source": SOURCE})
 
 
 def memory_mib(node: Process, field: str) -> int:
@@ -96,7 +102,10 @@ def main() -> int:
         server.start()
         survivor = server.processes[2]
         with ThreadPoolExecutor(8) as clients:
-            list(clients.map(partial(create_workspace, webs[2], f"127.0.0.1:{world.server_port}"), range(args.workspaces)))
+            # The scrapers come last, because each change of the metadata wakes all of them.
+            address, numbers = f"127.0.0.1:{world.server_port}", range(args.workspaces)
+            arns = list(clients.map(partial(create_workspace, webs[2], address), numbers))
+            list(clients.map(partial(create_scraper, webs[2], address), numbers, arns))
         world.run_phase("before", SETTLE_S, is_down=False)
         memory = {"before": memory_mib(survivor, "VmRSS")}
         for node in server.processes[:2]:
