@@ -329,6 +329,17 @@ fn import(args: &ImportArgs, runtime: &Runtime, progress: &Progress) -> Result<I
         selected.warn_unused(&args.labels, progress);
     }
     summary.left_behind.splice(..0, survey.left_behind);
+    if let [Source::Remote(remote)] = &sources[..]
+        && summary.samples() == 0
+        && summary.is_complete()
+    {
+        // Cortex and Mimir answer for a tenant that does not exist. A part of a history may well be empty.
+        let error = TransferError::EmptyServer { url: remote.name().to_owned() };
+        if args.selection.is_everything() {
+            return Err(error);
+        }
+        progress.warn(&error);
+    }
     Ok(ImportOutcome { summary, dry_run: None })
 }
 

@@ -59,8 +59,15 @@ pub(crate) enum TransferError {
          eval \"$(aws configure export-credentials --format env)\" first"
     )]
     NoAwsKeys,
-    #[error("{url}: {source}; the server seems to have no remote read, so check the URL, or read its samples with --query-api")]
+    #[error(
+        "{url}: {source}; the server seems to have no remote read, so check the URL (Cortex and Mimir need /prometheus), or read its \
+         samples with --query-api"
+    )]
     NoRemoteRead { url: String, source: RequestError },
+    #[error("{url}: {source}; name the tenant with --source-header 'X-Scope-OrgID: TENANT'")]
+    NoTenant { url: String, source: RequestError },
+    #[error("{url}: the server has returned no samples; check the URL, and any tenant in --source-header")]
+    EmptyServer { url: String },
     #[error(
         "{url}: {source}; the server refuses even the instant {} of {selector:.500}, so raise its limit, or leave that out with --match",
         model::time::format_time(*time_ms)

@@ -1,8 +1,9 @@
-//! Compares a sample of the whole history: all samples of a few series in each slice of time.
+//! Compares a sample of the whole history: all samples of some series in each slice of time.
 //!
 //! What the servers list decides only which series are read. Those that only one server lists are the most likely to differ.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use model::time::format_time;
 use model::{Labels, Matcher};
@@ -15,47 +16,75 @@ use super::side::{Refusal, Side};
 use crate::transfer::{Piece, Progress, TimeRange, TransferError};
 
 const SECTION: &str = "history";
-/// The metrics of a slice that both servers list, and also of those that only one lists.
-const METRICS_PER_KIND: usize = 2;
+/// The metrics of a slice that both servers list, and also of those that only one lists, which show whether it has samples.
+const FIRST_METRICS: usize = 2;
+/// The further metrics of each kind, which are divided among the slices that have samples.
+const FURTHER_METRICS: usize = 1000;
 /// Its series last as long as their targets, so it is in every sample.
 const UP: &str = "up";
 
 pub(super) fn compare(pair: &ServerPair<'_>, slices: &[TimeRange], report: &mut Report, progress: &Progress) -> Result<(), TransferError> {
-    // A series is followed into the next slice, because some servers list only recent ones.
-    let mut followed = None;
-    for (seed, slice) in (0..).zip(slices) {
-        let subject = format!("history from {} to {}", format_time(*slice.start()), format_time(*slice.end()));
-        let mut refusal = None;
-        let mut chosen = choose_series(pair.sides(), slice, seed, &mut refusal)?;
-        chosen.extend(followed.take());
-        if let Some(refusal) = refusal.filter(|_| chosen.is_empty()) {
-            report.record(SECTION, &subject, &Outcome::Unknown(refusal));
-        }
-        for labels in chosen {
-            let outcome = compare_series(pair, &labels, slice)?;
-            report.record(SECTION, &subject, &outcome);
-            if !matches!(outcome, Outcome::Empty | Outcome::Unknown(_)) {
-                followed = Some(labels);
-            }
+    let mut sample = HistorySample { pair, report, followed: None };
+    let mut filled = Vec::new();
+    for slice in slices {
+        if sample.compare_slice(slice, &(0..FIRST_METRICS))? {
+            filled.push(slice);
         }
         progress.add(1);
     }
+    let further = FIRST_METRICS..FIRST_METRICS + FURTHER_METRICS / filled.len().max(1);
+    for slice in filled {
+        progress.set_step(format!("history until {}", format_time(*slice.end())));
+        sample.followed = None;
+        sample.compare_slice(slice, &further)?;
+    }
+    report.notes.push("Only a sample of the series is compared in the history, so the loss of single series can go unnoticed.".to_owned());
     Ok(())
+}
+
+struct HistorySample<'a> {
+    pair: &'a ServerPair<'a>,
+    report: &'a mut Report,
+    /// A series is followed into the next slice, because some servers list only recent ones.
+    followed: Option<Labels>,
+}
+
+impl HistorySample<'_> {
+    /// Compares the metrics that have these `ranks` in the slice's own order. Returns whether there were any samples.
+    fn compare_slice(&mut self, slice: &TimeRange, ranks: &Range<usize>) -> Result<bool, TransferError> {
+        let subject = format!("history from {} to {}", format_time(*slice.start()), format_time(*slice.end()));
+        let mut refusal = None;
+        let mut chosen = choose_series(self.pair.sides(), slice, ranks, &mut refusal)?;
+        chosen.extend(self.followed.take());
+        if let Some(refusal) = refusal.filter(|_| chosen.is_empty() && ranks.start == 0) {
+            self.report.record(SECTION, &subject, &Outcome::Unknown(refusal));
+        }
+        for labels in chosen {
+            let outcome = compare_series(self.pair, &labels, slice)?;
+            self.report.record(SECTION, &subject, &outcome);
+            if !matches!(outcome, Outcome::Empty | Outcome::Unknown(_)) {
+                self.followed = Some(labels);
+            }
+        }
+        Ok(self.followed.is_some())
+    }
 }
 
 fn choose_series(
     sides: &[Side<'_>; 2],
     slice: &TimeRange,
-    seed: u64,
+    ranks: &Range<usize>,
     refusal: &mut Option<Refusal>,
 ) -> Result<BTreeSet<Labels>, TransferError> {
-    let names = [listed(sides[0].metric_names(slice)?, refusal), listed(sides[1].metric_names(slice)?, refusal)];
-    let mut metrics = choose(&names, METRICS_PER_KIND, seed);
-    metrics.extend(names.iter().find_map(|names| names.get(UP)).cloned());
+    let seed = slice.end().unsigned_abs();
+    let mut names = [listed(sides[0].metric_names(slice)?, refusal), listed(sides[1].metric_names(slice)?, refusal)];
+    let [first_up, second_up] = names.each_mut().map(|names| names.take(UP));
+    let mut metrics = choose(&names, ranks, seed);
+    metrics.extend(first_up.or(second_up).filter(|_| ranks.start == 0));
     let mut chosen = BTreeSet::new();
     for name in metrics {
         let series = [listed(sides[0].some_series(&name, slice)?, refusal), listed(sides[1].some_series(&name, slice)?, refusal)];
-        chosen.extend(choose(&series, 1, seed));
+        chosen.extend(choose(&series, &(0..1), seed));
     }
     Ok(chosen)
 }
@@ -65,13 +94,13 @@ fn listed<T>(list: Result<BTreeSet<T>, Refusal>, refusal: &mut Option<Refusal>) 
     list.map_err(|reason| *refusal = Some(reason)).unwrap_or_default()
 }
 
-/// Returns `count` of the items that both have, and as many of those that only one has.
-fn choose<T: Ord + Clone + ToString>(both: &[BTreeSet<T>; 2], count: usize, seed: u64) -> BTreeSet<T> {
+/// Shuffles the items that both have, and those that only one has. Returns those of each kind that have these `ranks`.
+fn choose<T: Ord + Clone + ToString>(both: &[BTreeSet<T>; 2], ranks: &Range<usize>, seed: u64) -> BTreeSet<T> {
     let kinds: [Vec<&T>; 2] = [both[0].intersection(&both[1]).collect(), both[0].symmetric_difference(&both[1]).collect()];
     let mut chosen = BTreeSet::new();
     for mut items in kinds {
         items.sort_by_cached_key(|item| xxh3_64_with_seed(item.to_string().as_bytes(), seed));
-        chosen.extend(items.into_iter().take(count).cloned());
+        chosen.extend(items.into_iter().take(ranks.end).skip(ranks.start).cloned());
     }
     chosen
 }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::answer::Answer;
 use super::queries::Query;
 use super::report::Outcome;
-use super::samples::{ALERTS, SCRAPE_DURATION, Separation, StoredSeries, decode};
+use super::samples::{ALERTS, SCRAPE_DURATION, Separation, StoredSeries, decode, differ_only_at_ends};
 use super::side::{Refusal, Side};
 use super::state::ListedRule;
 use crate::transfer::{DAY_MS, Piece, TimeRange, TransferError};
@@ -137,16 +137,20 @@ impl<'a> ServerPair<'a> {
     }
 
     pub(super) fn read(&self, pieces: &[Piece]) -> Result<Result<[StoredSeries; 2], Refusal>, TransferError> {
-        let mut stored = [StoredSeries::new(), StoredSeries::new()];
-        for (side, found) in self.sides.iter().zip(&mut stored) {
-            for piece in pieces {
-                if let Err(refusal) = side.read(piece, found)? {
-                    return Ok(Err(refusal));
-                }
+        read_both(&self.sides, pieces)
+    }
+}
+
+fn read_both(sides: &[Side<'_>; 2], pieces: &[Piece]) -> Result<Result<[StoredSeries; 2], Refusal>, TransferError> {
+    let mut stored = [StoredSeries::new(), StoredSeries::new()];
+    for (side, found) in sides.iter().zip(&mut stored) {
+        for piece in pieces {
+            if let Err(refusal) = side.read(piece, found)? {
+                return Ok(Err(refusal));
             }
         }
-        Ok(Ok(stored))
     }
+    Ok(Ok(stored))
 }
 
 /// Returns the answer that follows from `stored`, unless there are too many samples.
@@ -184,6 +188,12 @@ fn settings_of(side: &Side<'_>) -> QueryParams {
     }
 }
 
+/// Whether the servers have the same recent durations of scrapes, except for the newest, which may still be on their way to one.
+fn have_same_senders(sides: &[Side<'_>; 2], end_ms: Timestamp) -> Result<bool, TransferError> {
+    let piece = Piece::new(vec![Matcher::equal(METRIC_NAME, SCRAPE_DURATION)], end_ms - WINDOW_MS..=end_ms);
+    read_both(sides, &[piece])?.map_or(Ok(false), |stored| differ_only_at_ends(&stored))
+}
+
 /// Finds, to a second, when the servers began to measure different durations of their scrapes. It also looks a little after `time_ms`.
 pub(super) fn first_separate_scrape(sides: &[Side<'_>; 2], time_ms: Timestamp) -> Result<Option<Timestamp>, TransferError> {
     let are_separate = |at_ms| {
@@ -192,7 +202,7 @@ pub(super) fn first_separate_scrape(sides: &[Side<'_>; 2], time_ms: Timestamp) -
         Ok::<_, TransferError>(!first.is_empty() && !second.is_empty() && first.difference(&second, false).is_some())
     };
     let mut separate_ms = time_ms + IN_FLIGHT_MS;
-    if !are_separate(separate_ms)? {
+    if !are_separate(separate_ms)? || have_same_senders(sides, separate_ms)? {
         return Ok(None);
     }
     let mut shared_ms = (time_ms - 400 * DAY_MS).max(0);

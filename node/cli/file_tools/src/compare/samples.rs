@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use exchange::chunk::{Chunk, Samples};
+use model::number::DisplayGeneral;
 use model::sample::is_stale;
 use model::time::format_time;
 use model::{Labels, LabelsBuilder, Timestamp};
@@ -75,12 +76,28 @@ fn timeline(samples: &Samples) -> Timeline {
     all
 }
 
+fn timelines_of(labels: &Labels, both: &[StoredSeries; 2]) -> Result<[Timeline; 2], TransferError> {
+    let read = |all: &StoredSeries| decode(labels, all.get(labels).map_or(&[], Vec::as_slice)).map(|samples| timeline(&samples));
+    Ok([read(&both[0])?, read(&both[1])?])
+}
+
+/// Whether in each series the samples of one server are the first of those of the other. Stale markers do not count.
+pub(super) fn differ_only_at_ends(both: &[StoredSeries; 2]) -> Result<bool, TransferError> {
+    for labels in both[0].keys().filter(|labels| both[1].contains_key(*labels)) {
+        let mut timelines = timelines_of(labels, both)?;
+        timelines.iter_mut().for_each(remove_stale_markers);
+        if !timelines[0].iter().take(timelines[1].len()).eq(timelines[1].iter().take(timelines[0].len())) {
+            return Ok(false);
+        }
+    }
+    Ok(both[0].keys().any(|labels| both[1].contains_key(labels)))
+}
+
 impl Separation {
     pub(super) fn compare(&self, both: &[StoredSeries; 2]) -> Result<Outcome, TransferError> {
         let mut outcome = Outcome::Empty;
         for labels in both.iter().flat_map(BTreeMap::keys).collect::<BTreeSet<_>>() {
-            let read = |all: &StoredSeries| decode(labels, all.get(labels).map_or(&[], Vec::as_slice)).map(|samples| timeline(&samples));
-            let mut timelines = [read(&both[0])?, read(&both[1])?];
+            let mut timelines = timelines_of(labels, both)?;
             if self.ignores_stale_markers {
                 timelines.iter_mut().for_each(remove_stale_markers);
             }
@@ -107,8 +124,9 @@ impl Separation {
         let mut separate = shared.each_mut().map(|timeline| timeline.split_off(&from_ms));
         let differing = shared.iter().flat_map(Timeline::keys).filter(|time_ms| shared[0].get(time_ms) != shared[1].get(time_ms)).min();
         if let Some(time_ms) = differing {
-            let [first, second] =
-                shared.each_ref().map(|timeline| timeline.get(time_ms).map_or("missing".to_owned(), |one| one.value.to_string()));
+            let [first, second] = shared
+                .each_ref()
+                .map(|timeline| timeline.get(time_ms).map_or("missing".to_owned(), |one| DisplayGeneral(one.value).to_string()));
             return Outcome::Different(format!("the sample at {} is {first} against {second}", format_time(*time_ms)));
         }
         separate.iter_mut().for_each(remove_stale_markers);
@@ -189,7 +207,8 @@ fn distant_values(name: &str, both: &[Timeline; 2]) -> Option<String> {
     // The values of a counter interleave, so any gap is real.
     let is_counter = both.iter().all(|timeline| timeline.values().is_sorted_by(|a, b| a.value <= b.value));
     let noise = if is_counter { 0.0 } else { (first.end() - first.start()).max(second.end() - second.start()) };
-    (gap > noise).then(|| format!("the values are {} to {} against {} to {}", first.start(), first.end(), second.start(), second.end()))
+    let [first, second] = [first, second].map(|span| format!("{} to {}", DisplayGeneral(*span.start()), DisplayGeneral(*span.end())));
+    (gap > noise).then(|| format!("the values are {first} against {second}"))
 }
 
 #[cfg(test)]

@@ -21,6 +21,8 @@ const RETRY_FOR: Duration = Duration::from_secs(30);
 const CHUNK_BYTES_MAX: usize = 128 << 20;
 /// The series from which one is chosen.
 const LISTED_SERIES_MAX: usize = 100;
+/// A list is not divided into shorter times.
+const LISTED_MS_MIN: i64 = 3_600_000;
 
 /// Why a server has not answered, although it can be reached.
 pub(super) type Refusal = String;
@@ -41,6 +43,19 @@ fn refusable<T>(result: Result<T, TransferError>) -> Result<Result<T, Refusal>, 
         Ok(value) => Ok(Ok(value)),
         Err(error @ TransferError::Request { source: RequestError::Connection(_), .. }) => Err(error),
         Err(error) => Ok(Err(error.to_string())),
+    }
+}
+
+/// Returns the list for `range`. If the server finds the range too long, returns that of its latest part which is not empty.
+fn list_within<T>(range: TimeRange, list: &impl Fn(TimeRange) -> Result<BTreeSet<T>, TransferError>) -> Result<BTreeSet<T>, TransferError> {
+    let (start_ms, end_ms) = range.clone().into_inner();
+    match list(range) {
+        Err(TransferError::Request { source, .. }) if source.is_range_limit() && end_ms - start_ms > LISTED_MS_MIN => {
+            let middle_ms = start_ms.midpoint(end_ms);
+            let later = list_within(middle_ms + 1..=end_ms, list)?;
+            if later.is_empty() { list_within(start_ms..=middle_ms, list) } else { Ok(later) }
+        }
+        result => result,
     }
 }
 
@@ -88,14 +103,18 @@ impl<'a> Side<'a> {
     }
 
     pub(super) fn metric_names(&self, range: &TimeRange) -> Result<Result<BTreeSet<String>, Refusal>, TransferError> {
-        let times = [("start", seconds(*range.start())), ("end", seconds(*range.end()))];
-        refusable(self.get::<Option<_>>("label/__name__/values", &times).map(Option::unwrap_or_default))
+        refusable(list_within(range.clone(), &|range| {
+            let times = [("start", seconds(*range.start())), ("end", seconds(*range.end()))];
+            self.get::<Option<_>>("label/__name__/values", &times).map(Option::unwrap_or_default)
+        }))
     }
 
     /// Returns a few series of a metric, or all if the server ignores the limit.
     pub(super) fn some_series(&self, metric: &str, range: &TimeRange) -> Result<Result<BTreeSet<Labels>, Refusal>, TransferError> {
-        let listed = self.series(&Piece::new(vec![Matcher::equal(METRIC_NAME, metric)], range.clone()), Some(LISTED_SERIES_MAX));
-        refusable(listed.map(|listed| listed.iter().map(labels_of).collect()))
+        refusable(list_within(range.clone(), &|range| {
+            let listed = self.series(&Piece::new(vec![Matcher::equal(METRIC_NAME, metric)], range), Some(LISTED_SERIES_MAX))?;
+            Ok(listed.iter().map(labels_of).collect())
+        }))
     }
 
     fn series(&self, piece: &Piece, limit: Option<usize>) -> Result<Vec<BTreeMap<String, String>>, TransferError> {

@@ -101,7 +101,11 @@ struct ServerState {
 
 impl ServerState {
     fn read(side: &Side<'_>) -> Result<Self, TransferError> {
-        let targets = side.get_optional::<ListedTargets>("targets", &[("state", "active".to_owned())])?;
+        let targets = match side.get_optional::<ListedTargets>("targets", &[("state", "active".to_owned())]) {
+            // The usual policies for queries do not allow it.
+            Err(TransferError::Request { source, .. }) if source.is_forbidden() => None,
+            result => result?,
+        };
         let groups = side.get_optional::<ListedGroups>("rules", &[])?;
         let (shows_targets, shows_rules) = (targets.is_some(), groups.is_some());
         let (mut states, mut alerts) = (BTreeMap::new(), BTreeMap::new());

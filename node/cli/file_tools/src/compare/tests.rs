@@ -56,6 +56,44 @@ fn history_that_either_server_lacks_is_a_difference_unless_start_excludes_it() {
 }
 
 #[test]
+fn a_gap_in_any_one_of_many_metrics_is_a_difference() {
+    let end_ms = 100 * DAY_MS;
+    let server = |damaged: Option<usize>| {
+        let series = |number: usize| {
+            let ages = (0..40).rev().filter(|age| Some(number) != damaged || *age != 1 + number as i64);
+            (named(&format!("m{number}")), floats(ages.map(|age| (end_ms - age * HOUR_MS, 1.0))))
+        };
+        Mock { series: (0..30).map(series).collect(), ..Mock::default() }
+    };
+    for damaged in [None, Some(0), Some(7), Some(18), Some(29)] {
+        let (status, report) = compared([server(None), server(damaged)], end_ms, &["--start", &format_time(end_ms - 5 * DAY_MS)]);
+        assert_eq!(status, u8::from(damaged.is_some()), "{damaged:?}: {report}");
+    }
+}
+
+#[test]
+fn a_limit_on_the_length_of_queries_hides_no_history() {
+    let end_ms = 100 * DAY_MS;
+    for (oldest, expected) in [(936, 0), (900, 1)] {
+        let limited = Mock { range_max_ms: Some(6 * HOUR_MS), ..with_history(end_ms, |_| true) };
+        let (status, report) = compared([limited, with_history(end_ms, |age| age <= oldest)], end_ms, &[]);
+        assert!(status == expected && !report.contains("NOT COMPARED history"), "{report}");
+    }
+}
+
+#[test]
+fn scrapes_that_a_sender_has_delivered_to_only_one_server_so_far_are_not_separate() {
+    let server = |delivered: i64| {
+        let durations = floats((-99..delivered).map(|scrape| (DAY_MS + scrape * 15_000, (100 + scrape) as f64)));
+        Mock { series: [(named(samples::SCRAPE_DURATION), durations)].into(), forbidden: Some("targets"), ..Mock::default() }
+    };
+    for (delivered, expected) in [([1, 2], 0), ([3, 1], 0), ([2, -3], 1)] {
+        let (status, report) = compared(delivered.map(server), DAY_MS, &[]);
+        assert!(status == expected && report.contains("no separate scrapes"), "{delivered:?}: {report}");
+    }
+}
+
+#[test]
 fn each_server_gets_its_own_credentials_and_needs_neither_remote_read_nor_targets() {
     let both = || {
         let guarded = |credentials, tenant| Mock {

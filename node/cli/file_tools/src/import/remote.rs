@@ -70,10 +70,14 @@ impl Remote {
         let (start_ms, end_ms) = (status.oldest_ms.max(*wanted.start()).max(0), status.now_ms.min(*wanted.end()));
         (selection.start_ms, selection.end_ms) = (Some(start_ms), Some(end_ms));
         let reader = if args.remote.query_api {
-            Reader::by_queries(&server, runtime, end_ms, args.concurrency.into())?
+            Reader::by_queries(&server, runtime, end_ms, args.concurrency.into())
         } else {
-            Reader::by_remote_read(&server, runtime, end_ms, args.concurrency.into()).map_err(with_remedy)?
+            Reader::by_remote_read(&server, runtime, end_ms, args.concurrency.into()).map_err(with_remedy)
         };
+        let reader = reader.map_err(|error| match error {
+            TransferError::Request { url, source } if source.lacks_tenant() => TransferError::NoTenant { url, source },
+            other => other,
+        })?;
         let (how, loss) = if args.remote.query_api { ("queries", ", which show no stale markers") } else { ("remote read", "") };
         survey.progress.note(format_args!("{name}: {how} from {} to {}{loss}", format_time(start_ms), format_time(end_ms)));
         let remote = Self { server, reader, name: name.clone(), selection };
@@ -88,6 +92,10 @@ impl Remote {
             Err(_) => survey.warn_expired(format_args!("{name} may have samples")),
         }
         Ok(remote)
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.name
     }
 
     /// Reads only the start of each stream. Without streams, it counts a few of the metrics that are listed.

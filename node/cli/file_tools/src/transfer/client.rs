@@ -100,13 +100,23 @@ impl RequestError {
     }
 
     /// Whether only a shorter read may succeed.
-    pub(super) fn is_range_limit(&self) -> bool {
+    pub(crate) fn is_range_limit(&self) -> bool {
         self.says(&["time range exceeds"])
     }
 
     /// Whether the server does not have the endpoint.
     pub(crate) fn is_no_route(&self) -> bool {
         matches!(self, Self::Status { status, .. } if matches!(status.as_u16(), 404 | 405 | 501)) || self.is_victoria_metrics()
+    }
+
+    /// Whether the client lacks a permission.
+    pub(crate) fn is_forbidden(&self) -> bool {
+        matches!(self, Self::Status { status: StatusCode::FORBIDDEN, .. })
+    }
+
+    /// Whether this is the answer of Cortex or Mimir to a request without a tenant.
+    pub(crate) fn lacks_tenant(&self) -> bool {
+        self.says(&["no org id"])
     }
 
     /// Whether this is the answer of VictoriaMetrics to a path that it does not serve.

@@ -44,7 +44,7 @@ pub(crate) struct Mock {
     pub(crate) listing: Listing,
     /// The number of the request that is throttled.
     pub(crate) throttled: Option<usize>,
-    /// The metric whose answers have a warning, that whose answers lack a series, and that which is forbidden.
+    /// The metric whose answers have a warning, that whose answers lack a series, and the metric or endpoint that is forbidden.
     pub(crate) warned: Option<&'static str>,
     pub(crate) cut: Option<&'static str>,
     pub(crate) forbidden: Option<&'static str>,
@@ -67,10 +67,11 @@ pub(crate) fn floats(samples: impl IntoIterator<Item = (i64, f64)>) -> Samples {
 }
 
 pub(crate) fn content<'a>(all: impl IntoIterator<Item = (&'a Labels, &'a Samples)>) -> Content {
-    let of = |(labels, samples): (&'a Labels, &'a Samples)| {
-        samples.floats.iter().map(move |one| ((labels.clone(), one.timestamp_ms), one.value.to_bits()))
-    };
-    all.into_iter().flat_map(of).collect()
+    let mut content = Content::new();
+    for (labels, samples) in all {
+        content.extend(samples.floats.iter().map(|one| ((labels.clone(), one.timestamp_ms), one.value.to_bits())));
+    }
+    content
 }
 
 /// Returns a seeded generator of numbers below its argument.
@@ -132,6 +133,7 @@ impl Mock {
             "read" if self.has_remote_read => return self.remote_read(body).map_err(|(_, message)| (400, message)),
             "query" => return Ok(self.query(&form())?.to_string().into_response()),
             "rules" => self.rules.clone().ok_or((404, "not found"))?,
+            "targets" if self.forbidden == Some("targets") => return Err((403, "forbidden")),
             "import/status" => json!({
                 "nowMs": self.accepted.as_ref().unwrap().end(), "oldestMs": self.accepted.as_ref().unwrap().start(), "retentionMs": 1,
                 "retentionRules": [], "haDeduplication": false, "forwards": false,
@@ -151,12 +153,16 @@ impl Mock {
         found
     }
 
+    fn check_length(&self, range: &TimeRange) -> Result<(), Refusal> {
+        let is_too_long = self.range_max_ms.is_some_and(|max_ms| range.end() - range.start() > max_ms);
+        if is_too_long { Err((400, "the query time range exceeds the limit (query length: 24h, limit: 1h)")) } else { Ok(()) }
+    }
+
     fn select(&self, matchers: &[Matcher], range: &TimeRange) -> Result<Vec<(Labels, Samples)>, Refusal> {
+        self.check_length(range)?;
         let found = self.matching(matchers, range);
         if found.iter().any(|(labels, _)| Some(labels.metric_name()) == self.forbidden) {
             Err((403, "forbidden"))
-        } else if self.range_max_ms.is_some_and(|max_ms| range.end() - range.start() > max_ms) {
-            Err((400, "the query time range exceeds the limit (query length: 24h, limit: 1h)"))
         } else if self.series_max.is_some_and(|max| found.len() > max) {
             Err((422, "expanding series: the query hit the max number of series limit (limit: 1 series)"))
         } else {
@@ -226,6 +232,9 @@ impl Mock {
             Listing::IgnoresTime => i64::MIN..=i64::MAX,
             _ => parse_time(&form["start"]).unwrap()..=parse_time(&form["end"]).unwrap(),
         };
+        if self.listing == Listing::Complete {
+            self.check_length(&range)?;
+        }
         let found = self.matching(&matchers, &range);
         let pairs = found.iter().flat_map(|(labels, _)| labels.iter());
         Ok(match path.split('/').nth(1) {

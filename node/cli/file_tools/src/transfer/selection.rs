@@ -94,6 +94,10 @@ impl SelectionArgs {
         self.start.is_some()
     }
 
+    pub(crate) fn is_everything(&self) -> bool {
+        self.selectors.is_empty() && self.start.is_none() && self.end.is_none()
+    }
+
     pub(crate) fn resolve(&self, now_ms: Timestamp) -> Result<Selection, TransferError> {
         let start_ms = self.start.map(|time| time.resolve(now_ms, 0));
         let end_ms = self.end.map(|time| time.resolve(now_ms, DAY_MS - 1));

@@ -131,6 +131,17 @@ fn what_cannot_be_read_fails_soon_and_queries_are_never_a_fallback() {
 }
 
 #[test]
+fn a_missing_or_mistyped_tenant_is_no_success_and_an_empty_range_is() {
+    let setup = Setup::new(2, Mock { has_remote_read: true, ..Mock::default() });
+    for protocol in [&[][..], &["--query-api"]] {
+        assert!(setup.import(protocol).unwrap_err().contains("has returned no samples"));
+        assert!(setup.import(&[protocol, &[FROM_START]].concat()).unwrap().0);
+    }
+    let guarded = Mock { required_headers: vec![("x-scope-orgid", "a")], ..Mock::default() }.serve(&setup.runtime).0;
+    assert!(setup.import(&[&guarded]).unwrap_err().contains("--source-header 'X-Scope-OrgID"));
+}
+
+#[test]
 fn an_import_resumes_at_a_metric_with_another_list_and_remembers_its_warnings() {
     let mut mock = Mock { warned: Some("a"), forbidden: Some("c"), ..three_metrics() };
     // These fill more than one request.
