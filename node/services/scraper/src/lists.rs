@@ -7,7 +7,13 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+/// A watcher pauses for a millisecond for so many lists, and for at most [`PAUSE_MS_MAX`].
+const LISTS_PER_PAUSE_MS: u64 = 4;
+const PAUSE_MS_MAX: u64 = 250;
 
 /// What one node tells all others whenever it changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,10 +71,30 @@ pub(crate) struct Lists {
     changes: watch::Sender<()>,
 }
 
+/// Waits for changes of a list or an announcement.
+///
+/// Each watcher looks at all workspaces, and after an outage all of them change. Without a pause, the watchers would never rest.
+pub(crate) struct ListWatcher<'a> {
+    lists: &'a Lists,
+    changes: watch::Receiver<()>,
+    paused_until: Option<Instant>,
+}
+
+impl ListWatcher<'_> {
+    /// Completes once for all changes since its last completion. Dropping the future loses none.
+    pub(crate) async fn changed(&mut self) {
+        if let Some(paused_until) = self.paused_until.filter(|until| Instant::now() < *until) {
+            sleep_until(paused_until).await;
+        }
+        let _ = self.changes.changed().await;
+        let pause_ms = (self.lists.state.lock().held.len() as u64 / LISTS_PER_PAUSE_MS).min(PAUSE_MS_MAX);
+        self.paused_until = Some(Instant::now() + Duration::from_millis(pause_ms));
+    }
+}
+
 impl Lists {
-    /// Is notified of every change of a list or an announcement.
-    pub(crate) fn watch(&self) -> watch::Receiver<()> {
-        self.changes.subscribe()
+    pub(crate) fn watch(&self) -> ListWatcher<'_> {
+        ListWatcher { lists: self, changes: self.changes.subscribe(), paused_until: None }
     }
 
     pub(crate) fn get(&self, workspace: &str) -> Option<Arc<List>> {
@@ -219,6 +245,30 @@ mod tests {
         }
         assert_eq!(lists.get("w").unwrap().version, Version { created_ms: 5, term: 2, sequence: 1 });
         assert_eq!(lists.state.lock().own.number, 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_watcher_of_many_lists_wakes_seldom_and_misses_no_change() {
+        for (count, wakes_max, delay_max_ms) in [(1, 1000, 0), (1000, 6, 250), (100_000, 6, 250)] {
+            let lists = Lists::default();
+            (0..count).for_each(|number| lists.install(&number.to_string(), List::default()));
+            let (mut watcher, mut wakes) = (lists.watch(), 0);
+            let change = async {
+                for since_ms in 1..=1000 {
+                    tokio::time::sleep(Duration::from_millis(1)).await;
+                    lists.set_spooled_since("0", Some(since_ms));
+                }
+                Instant::now()
+            };
+            let follow = async {
+                while lists.spooled_since_ms("0") != Some(1000) {
+                    watcher.changed().await;
+                    wakes += 1;
+                }
+            };
+            let (changed_at, ()) = tokio::join!(change, follow);
+            assert!(wakes <= wakes_max && changed_at.elapsed().as_millis() <= delay_max_ms, "{count}: {wakes} {:?}", changed_at.elapsed());
+        }
     }
 
     #[test]

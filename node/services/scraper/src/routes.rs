@@ -73,7 +73,7 @@ pub(crate) async fn run(node: Arc<ScraperHandle>) {
     let mut changes = node.lists.watch();
     loop {
         if node.lists.missing_routes().targets.is_empty() {
-            let _ = changes.changed().await;
+            changes.changed().await;
         } else {
             check(&node).await;
             tokio::time::sleep(RECHECK_PAUSE).await;

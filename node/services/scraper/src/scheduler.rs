@@ -130,7 +130,7 @@ pub(crate) async fn run(node: Arc<ScraperHandle>) {
     loop {
         let pause_ms = ticker.tick(&node);
         tokio::select! {
-            _ = changes.changed() => {}
+            () = changes.changed() => {}
             () = tokio::time::sleep(Duration::from_millis(pause_ms.unwrap_or(0).unsigned_abs())), if pause_ms.is_some() => {}
         }
     }

@@ -137,7 +137,7 @@ async fn run(node: Arc<ScraperHandle>) {
         } else {
             tokio::select! {
                 _ = meta.changed() => {}
-                _ = lists.changed() => {}
+                () = lists.changed() => {}
             }
         }
     }

@@ -104,7 +104,7 @@ pub(crate) async fn run_announcer(node: Arc<ScraperHandle>) {
                 busy.remove(&store);
                 informed.extend(done.map(|done| (store, done)));
             }
-            _ = changes.changed() => {}
+            () = changes.changed() => {}
             () = sleep(ROUND), if !is_idle => {}
         }
     }
@@ -138,7 +138,7 @@ pub(crate) async fn run_fetcher(node: Arc<ScraperHandle>) {
         let own = node.lists.announcement(node).versions;
         let is_behind = node.lists.announced().iter().any(|other| other.versions.iter().any(|(id, version)| own.get(id) < Some(version)));
         tokio::select! {
-            _ = changes.changed() => {}
+            () = changes.changed() => {}
             () = sleep(ROUND), if is_behind => {}
         }
     }
