@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use model::time::format_time;
-use model::{Labels, Matcher};
+use model::{Labels, Matcher, Timestamp};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::pair::ServerPair;
@@ -20,6 +20,9 @@ const SECTION: &str = "history";
 const FIRST_METRICS: usize = 2;
 /// The further metrics of each kind, which are divided among the slices that have samples.
 const FURTHER_METRICS: usize = 1000;
+/// The series from which one is chosen, and those among which one is searched that has ended.
+const LISTED_SERIES_MAX: usize = 100;
+const SEARCHED_SERIES_MAX: usize = 10_000;
 /// Its series last as long as their targets, so it is in every sample.
 const UP: &str = "up";
 
@@ -59,15 +62,38 @@ impl HistorySample<'_> {
         if let Some(refusal) = refusal.filter(|_| chosen.is_empty() && ranks.start == 0) {
             self.report.record(SECTION, &subject, &Outcome::Unknown(refusal));
         }
-        for labels in chosen {
-            let outcome = compare_series(self.pair, &labels, slice)?;
-            self.report.record(SECTION, &subject, &outcome);
-            if !matches!(outcome, Outcome::Empty | Outcome::Unknown(_)) {
-                self.followed = Some(labels);
+        let is_listed = !chosen.is_empty();
+        self.compare_all(chosen, slice, &subject)?;
+        if is_listed && self.followed.is_none() && ranks.start == 0 {
+            for side in self.pair.sides() {
+                self.compare_all(choose_ended_series(side, slice, *self.pair.history().end())?, slice, &subject)?;
             }
         }
         Ok(self.followed.is_some())
     }
+
+    fn compare_all(&mut self, chosen: BTreeSet<Labels>, slice: &TimeRange, subject: &str) -> Result<(), TransferError> {
+        for labels in chosen {
+            let outcome = compare_series(self.pair, &labels, slice)?;
+            self.report.record(SECTION, subject, &outcome);
+            if !matches!(outcome, Outcome::Empty | Outcome::Unknown(_)) {
+                self.followed = Some(labels);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns series that a server lists for `slice`, and not for `present_ms`. Cortex adds its present series to the list of any time.
+fn choose_ended_series(side: &Side<'_>, slice: &TimeRange, present_ms: Timestamp) -> Result<BTreeSet<Labels>, TransferError> {
+    let (names, present) = (side.metric_names(slice)?.unwrap_or_default(), present_ms..=present_ms);
+    let (up, ended_names) = (names.get(UP).cloned(), &names - &side.metric_names(&present)?.unwrap_or_default());
+    let mut chosen = BTreeSet::new();
+    for name in choose(&[names, ended_names], &(0..FIRST_METRICS), slice.end().unsigned_abs()).into_iter().chain(up) {
+        let list = |range| side.some_series(&name, range, SEARCHED_SERIES_MAX).map(Result::unwrap_or_default);
+        chosen.extend(list(slice)?.difference(&list(&present)?).next().cloned());
+    }
+    Ok(chosen)
 }
 
 fn choose_series(
@@ -83,7 +109,8 @@ fn choose_series(
     metrics.extend(first_up.or(second_up).filter(|_| ranks.start == 0));
     let mut chosen = BTreeSet::new();
     for name in metrics {
-        let series = [listed(sides[0].some_series(&name, slice)?, refusal), listed(sides[1].some_series(&name, slice)?, refusal)];
+        let list = |side: usize| sides[side].some_series(&name, slice, LISTED_SERIES_MAX);
+        let series = [listed(list(0)?, refusal), listed(list(1)?, refusal)];
         chosen.extend(choose(&series, &(0..1), seed));
     }
     Ok(chosen)

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::answer::Answer;
 use super::queries::Query;
 use super::report::Outcome;
-use super::samples::{ALERTS, SCRAPE_DURATION, Separation, StoredSeries, decode, differ_only_at_ends};
+use super::samples::{ALERTS, ALERTS_FOR_STATE, SCRAPE_DURATION, Separation, StoredSeries, decode, differ_only_by_gaps};
 use super::side::{Refusal, Side};
 use super::state::ListedRule;
 use crate::transfer::{DAY_MS, Piece, TimeRange, TransferError};
@@ -39,7 +39,7 @@ pub(super) struct ServerPair<'a> {
 impl<'a> ServerPair<'a> {
     /// `range` is the time that is compared.
     pub(super) fn new(sides: [Side<'a>; 2], rules: &[ListedRule], range: TimeRange) -> Result<Self, TransferError> {
-        let derived = rules.iter().map(|rule| rule.name.as_str()).chain([ALERTS, "ALERTS_FOR_STATE"]).map(str::to_owned).collect();
+        let derived = rules.iter().map(|rule| rule.name.as_str()).chain([ALERTS, ALERTS_FOR_STATE]).map(str::to_owned).collect();
         let from_ms = first_separate_scrape(&sides, *range.end())?.map(|ms| ms - IN_FLIGHT_MS);
         let ignores_stale_markers = !sides.iter().all(Side::has_remote_read);
         Ok(Self { params: settings_of(&sides[0]), sides, range, separation: Separation { from_ms, derived, ignores_stale_markers } })
@@ -188,10 +188,10 @@ fn settings_of(side: &Side<'_>) -> QueryParams {
     }
 }
 
-/// Whether the servers have the same recent durations of scrapes, except for the newest, which may still be on their way to one.
+/// Whether the servers have the same recent durations of scrapes, except for those that one has lost or not yet received.
 fn have_same_senders(sides: &[Side<'_>; 2], end_ms: Timestamp) -> Result<bool, TransferError> {
     let piece = Piece::new(vec![Matcher::equal(METRIC_NAME, SCRAPE_DURATION)], end_ms - WINDOW_MS..=end_ms);
-    read_both(sides, &[piece])?.map_or(Ok(false), |stored| differ_only_at_ends(&stored))
+    read_both(sides, &[piece])?.map_or(Ok(false), |stored| differ_only_by_gaps(&stored))
 }
 
 /// Finds, to a second, when the servers began to measure different durations of their scrapes. It also looks a little after `time_ms`.

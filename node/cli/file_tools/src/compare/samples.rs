@@ -26,6 +26,8 @@ const SETTING_SUFFIXES: [&str; 4] = ["_enabled", "_limit", "_max", "_up"];
 /// It measures the server as much as the target.
 pub(super) const SCRAPE_DURATION: &str = "scrape_duration_seconds";
 pub(super) const ALERTS: &str = "ALERTS";
+/// Its value is the time of the evaluation in which a server first saw the alert.
+pub(super) const ALERTS_FOR_STATE: &str = "ALERTS_FOR_STATE";
 pub(super) const ALERT_STATE: &str = "alertstate";
 const SIDES: [&str; 2] = ["first", "second"];
 
@@ -81,12 +83,13 @@ fn timelines_of(labels: &Labels, both: &[StoredSeries; 2]) -> Result<[Timeline; 
     Ok([read(&both[0])?, read(&both[1])?])
 }
 
-/// Whether in each series the samples of one server are the first of those of the other. Stale markers do not count.
-pub(super) fn differ_only_at_ends(both: &[StoredSeries; 2]) -> Result<bool, TransferError> {
+/// Whether the servers share series, and in each of them one server has all samples of the other. Stale markers do not count.
+pub(super) fn differ_only_by_gaps(both: &[StoredSeries; 2]) -> Result<bool, TransferError> {
     for labels in both[0].keys().filter(|labels| both[1].contains_key(*labels)) {
         let mut timelines = timelines_of(labels, both)?;
         timelines.iter_mut().for_each(remove_stale_markers);
-        if !timelines[0].iter().take(timelines[1].len()).eq(timelines[1].iter().take(timelines[0].len())) {
+        timelines.sort_by_key(Timeline::len);
+        if timelines[0].iter().any(|(time_ms, sample)| timelines[1].get(time_ms) != Some(sample)) {
             return Ok(false);
         }
     }
@@ -120,7 +123,8 @@ impl Separation {
         let is_derived = self.derived.contains(name);
         // Servers that get their samples from the same senders still evaluate their rules at their own times.
         let has_own = |side: usize| shared[side].keys().any(|time_ms| !shared[1 - side].contains_key(time_ms));
-        let from_ms = self.from_ms.or((is_derived && has_own(1)).then_some(Timestamp::MIN)).unwrap_or(Timestamp::MAX);
+        let is_own = name == ALERTS_FOR_STATE || (is_derived && has_own(1));
+        let from_ms = self.from_ms.or(is_own.then_some(Timestamp::MIN)).unwrap_or(Timestamp::MAX);
         let mut separate = shared.each_mut().map(|timeline| timeline.split_off(&from_ms));
         let differing = shared.iter().flat_map(Timeline::keys).filter(|time_ms| shared[0].get(time_ms) != shared[1].get(time_ms)).min();
         if let Some(time_ms) = differing {
@@ -200,8 +204,7 @@ fn distant_values(name: &str, both: &[Timeline; 2]) -> Option<String> {
     let is_constant = first.start() == first.end() && second.start() == second.end();
     let is_setting = SETTING_SUFFIXES.iter().any(|suffix| name.ends_with(suffix));
     let may_be_observed = !is_constant || (!is_setting && OBSERVED_WORDS.iter().any(|word| name.contains(word)));
-    // The value of the latter is the time of an evaluation.
-    if name == SCRAPE_DURATION || name == "ALERTS_FOR_STATE" || (is_count && may_be_observed && gap <= OBSERVED_COUNT_MAX) {
+    if name == SCRAPE_DURATION || name == ALERTS_FOR_STATE || (is_count && may_be_observed && gap <= OBSERVED_COUNT_MAX) {
         return None;
     }
     // The values of a counter interleave, so any gap is real.

@@ -19,8 +19,6 @@ use crate::transfer::{
 const RETRY_FOR: Duration = Duration::from_secs(30);
 /// The size of the chunks that are read for one check.
 const CHUNK_BYTES_MAX: usize = 128 << 20;
-/// The series from which one is chosen.
-const LISTED_SERIES_MAX: usize = 100;
 /// A list is not divided into shorter times.
 const LISTED_MS_MIN: i64 = 3_600_000;
 
@@ -109,10 +107,15 @@ impl<'a> Side<'a> {
         }))
     }
 
-    /// Returns a few series of a metric, or all if the server ignores the limit.
-    pub(super) fn some_series(&self, metric: &str, range: &TimeRange) -> Result<Result<BTreeSet<Labels>, Refusal>, TransferError> {
+    /// Returns up to `limit` series of a metric, or all if the server ignores the limit.
+    pub(super) fn some_series(
+        &self,
+        metric: &str,
+        range: &TimeRange,
+        limit: usize,
+    ) -> Result<Result<BTreeSet<Labels>, Refusal>, TransferError> {
         refusable(list_within(range.clone(), &|range| {
-            let listed = self.series(&Piece::new(vec![Matcher::equal(METRIC_NAME, metric)], range), Some(LISTED_SERIES_MAX))?;
+            let listed = self.series(&Piece::new(vec![Matcher::equal(METRIC_NAME, metric)], range), Some(limit))?;
             Ok(listed.iter().map(labels_of).collect())
         }))
     }

@@ -72,6 +72,20 @@ fn a_gap_in_any_one_of_many_metrics_is_a_difference() {
 }
 
 #[test]
+fn series_that_have_ended_are_found_among_the_present_ones_that_cortex_always_lists() {
+    let end_ms = 100 * DAY_MS;
+    let pod = |name: &str, pod: usize| Labels::from_pairs([("__name__", name), ("pod", &pod.to_string())]);
+    let present = || (0..400).map(|number| (pod(&format!("m{}", number % 20), number / 20), floats([(end_ms, 1.0)])));
+    for (names, is_moved) in [(20..21, false), (0..20, false), (20..21, true)] {
+        let ended = || names.clone().map(|number| (pod(&format!("m{number}"), 99), floats([(end_ms - 3 * DAY_MS, 2.0)])));
+        let cortex = Mock { series: present().chain(ended()).collect(), listing: Listing::AddsPresent, ..Mock::default() };
+        let flotilla = Mock { series: present().chain(ended().filter(|_| is_moved)).collect(), ..Mock::default() };
+        let (status, report) = compared([cortex, flotilla], end_ms, &["--start", &format_time(end_ms - 5 * DAY_MS)]);
+        assert_eq!(status, u8::from(!is_moved), "{names:?}: {report}");
+    }
+}
+
+#[test]
 fn a_limit_on_the_length_of_queries_hides_no_history() {
     let end_ms = 100 * DAY_MS;
     for (oldest, expected) in [(936, 0), (900, 1)] {
@@ -91,6 +105,15 @@ fn scrapes_that_a_sender_has_delivered_to_only_one_server_so_far_are_not_separat
         let (status, report) = compared(delivered.map(server), DAY_MS, &[]);
         assert!(status == expected && report.contains("no separate scrapes"), "{delivered:?}: {report}");
     }
+}
+
+#[test]
+fn an_alert_may_have_begun_at_another_time_on_a_server_that_evaluates_at_the_same_times() {
+    let server = |since_s: f64| {
+        let samples = floats((0..9).rev().map(|age| (DAY_MS - age * 60_000, since_s)));
+        Mock { series: [(named(samples::ALERTS_FOR_STATE), samples)].into(), ..Mock::default() }
+    };
+    assert_eq!(compared([server(5000.0), server(5060.0)], DAY_MS, &[]).0, 0);
 }
 
 #[test]

@@ -30,6 +30,8 @@ pub(crate) enum Listing {
     Empty,
     IgnoresTime,
     RefusesSelectors,
+    /// Also the series that have the newest samples, as in Cortex.
+    AddsPresent,
 }
 
 #[derive(Debug, Default)]
@@ -235,7 +237,11 @@ impl Mock {
         if self.listing == Listing::Complete {
             self.check_length(&range)?;
         }
-        let found = self.matching(&matchers, &range);
+        let mut found = self.matching(&matchers, &range);
+        if self.listing == Listing::AddsPresent {
+            let newest_ms = self.series.values().filter_map(|samples| Some(samples.floats.last()?.timestamp_ms)).max().unwrap();
+            found.extend(self.matching(&matchers, &(newest_ms..=newest_ms)));
+        }
         let pairs = found.iter().flat_map(|(labels, _)| labels.iter());
         Ok(match path.split('/').nth(1) {
             Some("__name__") if self.listing == Listing::Empty && matchers.is_empty() => Value::Null,
