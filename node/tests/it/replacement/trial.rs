@@ -60,10 +60,15 @@ fn a_trial_has_the_history_and_the_answers_of_prometheus_and_sends_only_scrapes(
     let before_s = now_ms() / 1000;
     let mut trial = start(&dir, port + 1);
     wait_for_import(&trial);
+    let imported_ms = now_ms();
     let earlier = format!("count_over_time(answer[1h])&time={before_s}");
     assert!(value(port, &earlier).is_string() && value(port + 1, &earlier) == value(port, &earlier));
     eventually("the rules have run for a while", || {
         value(port + 1, "count_over_time(ALERTS[1h])%3E15%20and%20on()%20total==3").is_string().then_some(())
+    });
+    // The comparison needs five of them before its time.
+    eventually("the trial has made its own scrapes", || {
+        value(port + 1, &format!("count_over_time(up[{}ms])%3E8", now_ms() - imported_ms + 1)).is_string().then_some(())
     });
     let (code, report) = compare(&[&prometheus.url, &trial.url, "--time=2s"]);
     assert!(code == 0 && report.contains("scrape separately"), "{report}");
